@@ -3,12 +3,12 @@
 //! Owns the only atomics that a check touches: [`QuotaCell`] (units leased to this edge),
 //! [`RateCell`] (its share of a rate), [`PermitCell`] (units that come back), [`UsageCell`] (units
 //! admitted, per meter), [`Contacts`] (until when shares and permits count), the blocks in which one
-//! principal's cells lie together, [`Pockets`] (units that threads carry), and [`take_all`] and [`take_limits`] (all or nothing over several
-//! cells).
+//! principal's cells lie together, [`Pockets`] (units that threads carry), [`FlatMap`] (where a check finds them),
+//! and [`take_all`] and [`take_limits`] (all or nothing over several cells).
 //!
 //! Refuses to know accounts, leases, windows, clocks or messages: the edge's driver decides when to
 //! deposit, withdraw and replace, this crate only guarantees that no unit is lost or doubled on the
-//! way. Nothing here waits, allocates (but for the making of a block) or counts references on a check.
+//! way. Nothing here waits, allocates (but for the making of a block or a map) or counts references on a check.
 //!
 //! # Who calls what
 //! Checks run on any thread: [`take_all`] where there are only quotas, else [`take_limits`], then
@@ -35,6 +35,7 @@
 
 mod block;
 mod contacts;
+mod flat_map;
 mod limits;
 mod permit;
 #[cfg(loom)]
@@ -51,6 +52,7 @@ mod usage;
 
 pub use block::{CellBlock, LimitBlock, QUOTAS_PER_BLOCK, RATES_PER_BLOCK, USAGES_PER_BLOCK};
 pub use contacts::{Contacts, Lending, MAX_TTL_NS, PLACES, Place};
+pub use flat_map::{FlatKey, FlatMap};
 pub use limits::{LimitShort, RATES_MAX, TakePermits, TakeRate, hold_limits, take_limits};
 pub use permit::{MAX_PERMITS, PermitCell, PermitReading, PermitShort};
 pub use pockets::{POCKETS, Pockets};

@@ -74,6 +74,12 @@ pub enum Bug {
     NoRelease,
     /// `take_limits` keeps what it took from one rate when the next refuses.
     NoPutBackOfRates,
+    /// `FlatMap::insert` marks the former line as gone before it has written the new one.
+    GoneBeforeWritten,
+    /// A tag of a `FlatMap` publishes nothing: its store is `Relaxed`.
+    TagRelaxed,
+    /// A search of a `FlatMap` takes a line that is gone for an empty one.
+    SearchEndsAtGone,
 }
 
 thread_local! {

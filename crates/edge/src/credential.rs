@@ -8,6 +8,7 @@ use std::hash::Hasher;
 use tollgate_core::account::{Environment, Name};
 use tollgate_core::credential::CREDENTIAL_BYTES;
 use tollgate_core::ids::Slot;
+use tollgate_counters::FlatKey;
 
 /// What a credential is known by.
 ///
@@ -31,6 +32,24 @@ pub(crate) struct Hash {
 /// spread well.
 pub(crate) type Place = u64;
 
+/// Places are keyed hashes already.
+#[derive(Default)]
+pub(crate) struct TakeHash(u64);
+
+impl Hasher for TakeHash {
+    fn write(&mut self, bytes: &[u8]) {
+        unreachable!("keys are a word, not {} bytes", bytes.len());
+    }
+    #[inline]
+    fn write_u64(&mut self, place: u64) {
+        self.0 = place;
+    }
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 impl Hash {
     /// The first of all.
     pub(crate) const LEAST: Self = Self { place: 0, proof: 0 };
@@ -38,6 +57,12 @@ impl Hash {
     /// A number below `bound`, another one for most credentials: so that what is due for all of them is not due at once.
     pub(crate) fn spread(self, bound: u64) -> u64 {
         self.place.checked_rem(bound).unwrap_or(0)
+    }
+
+    /// As a map has it.
+    #[inline]
+    pub(crate) fn words(self) -> FlatKey {
+        [self.place, self.proof]
     }
 
     /// All of it.

@@ -205,8 +205,7 @@ impl FakeEdge {
             }
         }
         let purse = Purse::new(who, &parts);
-        self.view
-            .admit(self.view.hash(&credential.text), purse, None);
+        self.view.admit(self.view.hash(&credential.text), purse);
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 //! its view is current it refuses.
 //!
 //! # The two ways through
-//! * **check**: [`Edge::check`] → `view` (credential → principal) → `principal` (its cells) →
+//! * **check**: [`Edge::check`] → `view` → `principals` (credential → purse) → `purse` (its cells) →
 //!   `counters::take_all` → [`Decision`]. No await, no lock, no allocation when it allows.
 //! * **grant**: `driver` (one task: `core::lessee`, `core::reporter`, waiters) → `link` (one per node)
 //!   → node, and back into the cell; whoever waits is only told to look again.
@@ -32,6 +32,7 @@ mod hot;
 mod journal;
 mod link;
 mod principal;
+mod principals;
 mod purse;
 mod reservations;
 mod share;

@@ -6,6 +6,7 @@
 use crate::carriers::Carriers;
 use crate::cell::EdgeCell;
 use crate::decision::{LimitKind, LimitState};
+use crate::purse::Purse;
 use crate::share::{ShareCell, Shared, SlotContacts};
 use crate::subject::Naming;
 use std::collections::BTreeMap;
@@ -28,6 +29,8 @@ pub(crate) struct Principal {
     /// Set by all that its meters do not show: checks that were refused or wait, requests under way, use while nobody can
     /// be asked.
     in_use: AtomicBool,
+    /// What its checks take from once a window ends, where that is prepared.
+    pub(crate) next: Option<Box<Purse>>,
 }
 
 /// The cell of one limit.
@@ -249,6 +252,7 @@ impl Principal {
             naming,
             cells,
             in_use,
+            next: None,
         }
     }
 
@@ -259,6 +263,7 @@ impl Principal {
             naming: self.naming,
             cells: self.cells.clone(),
             in_use: AtomicBool::new(false),
+            next: None,
         }
     }
 

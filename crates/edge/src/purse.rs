@@ -90,12 +90,11 @@ enum Cells {
         rates: u8,
         quotas: u8,
     },
-    Apart(Box<Apart>),
+    Apart(Arc<Apart>),
 }
 
 /// Cells that lie in several places; quotas and rates sorted by address. Usual numbers of them lie here, and not one more
 /// step away.
-#[derive(Clone)]
 struct Apart {
     quotas: SmallVec<[CellRef; 2]>,
     rates: SmallVec<[RateRef; 2]>,
@@ -106,16 +105,32 @@ struct Apart {
 
 impl Purse {
     pub(crate) fn new(who: Arc<Who>, parts: &Parts) -> Self {
-        let principal = Arc::new(Principal::new(who, parts));
+        Self::of(Principal::new(who, parts), parts)
+    }
+
+    /// One whose checks go over to `next` when a window ends.
+    pub(crate) fn followed_by(who: Arc<Who>, parts: &Parts, next: Self) -> Self {
+        let mut principal = Principal::new(who, parts);
+        principal.next = Some(Box::new(next));
+        Self::of(principal, parts)
+    }
+
+    fn of(principal: Principal, parts: &Parts) -> Self {
+        let principal = Arc::new(principal);
         let usages = parts.meters.iter().map(|meter| meter.usage.clone());
         let apart = Apart::of(&principal, Passed::default(), usages.collect());
         let together = apart.together(&principal);
-        let cells = together.unwrap_or_else(|| Cells::Apart(Box::new(apart)));
+        let cells = together.unwrap_or_else(|| Cells::Apart(Arc::new(apart)));
         Self { cells, principal }
     }
 
     pub(crate) fn principal(&self) -> &Arc<Principal> {
         &self.principal
+    }
+
+    /// This one, and that of the next window where it is prepared.
+    pub(crate) fn and_next(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.principal.next.as_deref())
     }
 
     /// The principal for a decision, which keeps it.

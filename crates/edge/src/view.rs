@@ -6,22 +6,23 @@
 
 use crate::clock;
 use crate::counts::{Counts, Entered};
-use crate::credential::{self, Hash, HashKeys, Place};
+use crate::credential::{self, Hash, HashKeys};
 use crate::decision::{CheckRequest, Outcome, Reason};
 use crate::held::{PERMITS, take_anyway};
 use crate::hot::Hot;
 use crate::principal::{LimitCell, Principal};
+use crate::principals::{Pinned, Principals};
 use crate::purse::{Passed, Purse, Short};
 use crate::reservations::Reservations;
 use crate::share::Shared;
 use crate::sources::Sources;
-use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tollgate_core::catalog::{Allowance, OnUnavailable};
 use tollgate_core::ids::{Incarnation, Revision, Units};
 use tollgate_core::message::{Principal as Who, PrincipalLimit};
 use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_counters::FlatMap;
 
 /// Principals an edge remembers; beyond them the one unused for longest is forgotten.
 pub(crate) const PRINCIPALS_MAX: usize = 1_000_000;
@@ -82,56 +83,23 @@ impl Answer {
     }
 }
 
-/// Places are keyed hashes already.
-#[derive(Default)]
-pub(crate) struct TakeHash(u64);
-
-impl Hasher for TakeHash {
-    fn write(&mut self, bytes: &[u8]) {
-        unreachable!("keys are a word, not {} bytes", bytes.len());
-    }
-    #[inline]
-    fn write_u64(&mut self, place: u64) {
-        self.0 = place;
-    }
-    #[inline]
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
-
-type Principals<'m> =
-    papaya::HashMapRef<'m, Place, Entry, BuildHasherDefault<TakeHash>, papaya::LocalGuard<'m>>;
-
-/// What stands at a place of the principals.
+/// What stands under a caller's hash.
+#[derive(Clone)]
 struct Entry {
-    proof: u64,
     purse: Purse,
-    /// When a window of its limits ends; checks take from `next` then. 0 where limits tell its checks apart: so the look
-    /// that every check takes at the time finds them, and no other pays for it.
+    /// When a window of its limits ends; checks take from the next purse then. 0 where limits tell its checks apart: so the
+    /// look that every check takes at the time finds them, and no other pays for it.
     ends_at: LedgerTime,
-    next: Option<Box<Purse>>,
 }
 
-impl Entry {
-    /// The same with another purse.
-    fn with(&self, purse: Purse) -> Self {
-        Self {
-            purse,
-            next: self.next.clone(),
-            ..*self
-        }
-    }
-}
-
-// As long as a cache line: at 48 bytes every other entry of the map would lie in two.
-const _: () = assert!(size_of::<(Place, Entry)>() == 64);
+// A word more, and a check would wait for two lines of the cache.
+const _: () = assert!(FlatMap::<Entry>::LINE_BYTES == 64);
 
 /// See the module's text.
 pub(crate) struct View {
     hash_keys: HashKeys,
     /// Who is in it was named by a node.
-    principals: papaya::HashMap<Place, Entry, BuildHasherDefault<TakeHash>>,
+    principals: Principals<Entry>,
     /// Anyone can get into it: hashed as std hashes.
     denials: papaya::HashMap<Hash, Denial>,
     pub(crate) sources: Sources,
@@ -158,7 +126,7 @@ impl View {
             sources: Sources::new(hash_keys.words()),
             reservations: Reservations::new(name_of_process(&hash_keys)),
             hash_keys,
-            principals: papaya::HashMap::default(),
+            principals: Principals::new(),
             denials: papaya::HashMap::default(),
             counts: Counts::new(),
             open: AtomicBool::new(false),
@@ -196,9 +164,8 @@ impl View {
             return with(answer, None, None);
         }
         let hash = self.hash_keys.hash(request.credential);
-        let principals = self.principals.pin();
-        let found = principals.get(&hash.place);
-        let Some(entry) = found.filter(|entry| entry.proof == hash.proof) else {
+        let pinned = self.principals.pin(hash);
+        let Some(entry) = pinned.get() else {
             let answer = self.stranger(stale_ms, request.credential, hash);
             leave(entered, &answer);
             return with(answer, None, None);
@@ -330,8 +297,7 @@ impl View {
         take: impl FnOnce(&Purse) -> Result<T, Short>,
         with: impl FnOnce(Answer, Option<&Purse>, Option<T>) -> R,
     ) -> R {
-        let principals = self.principals.pin();
-        match self.elsewhere(&principals, found, time, request) {
+        match self.elsewhere(&mut None, found, time, request) {
             Ok(purse) => {
                 let about = (now, stale_ms, request.cost.units());
                 self.settle(entered, purse, about, mode, take, with)
@@ -344,10 +310,10 @@ impl View {
         }
     }
 
-    /// The purse that such a check takes from, or what is missing.
+    /// The purse that such a check takes from, or what is missing. `apart` keeps that of whom the check names.
     fn elsewhere<'p>(
         &self,
-        principals: &'p Principals<'_>,
+        apart: &'p mut Option<Pinned<Entry>>,
         (credential, entry): (Hash, &'p Entry),
         time: LedgerTime,
         request: &CheckRequest<'_>,
@@ -357,15 +323,13 @@ impl View {
         let entry = match within {
             None => entry,
             Some(hash) => {
-                let found = principals.get(&hash.place);
-                let found = found.filter(|found| found.proof == hash.proof);
+                let found = apart.insert(self.principals.pin(hash)).get();
                 found.ok_or(Cold::Apart(hash))?
             }
         };
         let lasts = |purse: &&Purse| time < purse.principal().ends_at();
         // The next may be over, too: a machine that slept wakes windows later.
-        let purses = [Some(&entry.purse), entry.next.as_deref()];
-        let purse = purses.into_iter().flatten().find(lasts);
+        let purse = entry.purse.and_next().find(lasts);
         purse.ok_or_else(|| Cold::Over(within.unwrap_or(credential)))
     }
 
@@ -428,13 +392,12 @@ impl View {
     #[cold]
     pub(crate) fn to_tell_apart(&self, now: Mono, request: &CheckRequest<'_>) -> Option<Hash> {
         let hash = self.hash(request.credential);
-        let principals = self.principals.pin();
-        let entry = principals.get(&hash.place);
-        let entry = entry.filter(|entry| entry.proof == hash.proof)?;
+        let pinned = self.principals.pin(hash);
+        let entry = pinned.get()?;
         if !goes_on(entry.purse.principal().who()) {
             return None;
         }
-        match self.elsewhere(&principals, (hash, entry), self.ledger_time(now), request) {
+        match self.elsewhere(&mut None, (hash, entry), self.ledger_time(now), request) {
             Err(Cold::Apart(hash)) => Some(hash),
             _ => None,
         }
@@ -462,14 +425,14 @@ impl View {
             return None;
         }
         let hash = self.hash(request.credential);
-        let principals = self.principals.pin();
-        let entry = principals.get(&hash.place);
-        let entry = entry.filter(|entry| entry.proof == hash.proof)?;
+        let pinned = self.principals.pin(hash);
+        let entry = pinned.get()?;
         let time = self.ledger_time(now);
+        let mut apart = None;
         let purse = if time < entry.ends_at {
             &entry.purse
         } else {
-            self.elsewhere(&principals, (hash, entry), time, request)
+            self.elsewhere(&mut apart, (hash, entry), time, request)
                 .ok()?
         };
         let principal = purse.principal();
@@ -576,55 +539,40 @@ impl View {
 
     /// Whether a caller was used since the last call in a way that its meters do not show.
     pub(crate) fn take_use(&self, hash: Hash) -> bool {
-        let principals = self.principals.pin();
-        let entry = principals.get(&hash.place);
-        entry.is_some_and(|entry| {
-            let next = entry.next.iter().map(|purse| purse.principal().take_use());
-            next.fold(entry.purse.principal().take_use(), std::ops::BitOr::bitor)
+        self.principals.pin(hash).get().is_some_and(|entry| {
+            let principals = entry.purse.and_next().map(Purse::principal);
+            principals.fold(false, |is_used, principal| principal.take_use() | is_used)
         })
     }
 
     /// Whether a credential's caller stands here.
     pub(crate) fn has(&self, hash: Hash) -> bool {
-        let principals = self.principals.pin();
-        let found = principals.get(&hash.place);
-        found.is_some_and(|entry| entry.proof == hash.proof)
+        self.principals.pin(hash).get().is_some()
     }
 
-    /// Takes in a caller, with what its checks take from once a window ends.
-    pub(crate) fn admit(&self, hash: Hash, purse: Purse, next: Option<Purse>) {
+    /// Takes in a caller, or gives it another purse.
+    pub(crate) fn admit(&self, hash: Hash, purse: Purse) {
         let ends_at = if purse.principal().naming.is_none() {
             purse.principal().ends_at()
         } else {
             LedgerTime(0)
         };
-        let entry = Entry {
-            proof: hash.proof,
-            ends_at,
-            purse,
-            next: next.map(Box::new),
-        };
-        self.principals.pin().insert(hash.place, entry);
+        self.principals.insert(hash, Entry { purse, ends_at });
         self.denials.pin().remove(&hash);
     }
 
     /// Gives a caller pockets, if its purse can have them.
     pub(crate) fn heat(&self, hash: Hash) -> Option<Arc<Hot>> {
-        let principals = self.principals.pin();
-        let entry = principals.get(&hash.place);
-        let entry = entry.filter(|entry| entry.proof == hash.proof)?;
-        let (purse, hot) = entry.purse.heated()?;
-        principals.insert(hash.place, entry.with(purse));
+        let (purse, hot) = self.principals.pin(hash).get()?.purse.heated()?;
+        self.admit(hash, purse);
         Some(hot)
     }
 
     /// Takes them from it again.
     pub(crate) fn cool(&self, hash: Hash) {
-        let principals = self.principals.pin();
-        let entry = principals.get(&hash.place);
-        let entry = entry.filter(|entry| entry.proof == hash.proof);
-        if let Some((entry, purse)) = entry.and_then(|entry| Some((entry, entry.purse.cooled()?))) {
-            principals.insert(hash.place, entry.with(purse));
+        let pinned = self.principals.pin(hash);
+        if let Some(purse) = pinned.get().and_then(|entry| entry.purse.cooled()) {
+            self.admit(hash, purse);
         }
     }
 
@@ -635,9 +583,12 @@ impl View {
     }
 
     pub(crate) fn forget(&self, hash: Hash) {
-        // Only it: a guess that knows where a caller stands must not put that one out.
-        let is_it = |_: &Place, entry: &Entry| entry.proof == hash.proof;
-        let _gone = self.principals.pin().remove_if(&hash.place, is_it);
+        self.principals.remove(hash);
+    }
+
+    /// Lets go of purses that no check can find any more: see [`Principals::sweep`].
+    pub(crate) fn sweep(&self) {
+        self.principals.sweep();
     }
 
     pub(crate) fn forget_denial(&self, hash: Hash) {
@@ -795,7 +746,7 @@ mod tests {
         let credential = format!("tg_live_{}", "a".repeat(50));
         let who = who("k1", &[(OWN, "requests")]);
         let parts = Parts::gather(&who, &BTreeMap::new(), &[]);
-        view.admit(view.hash(&credential), Purse::new(who, &parts), None);
+        view.admit(view.hash(&credential), Purse::new(who, &parts));
         let denial = Denial {
             reason: Reason::CredentialInvalid,
             index: 0,
@@ -840,7 +791,7 @@ mod tests {
             ..who.limits[0].clone()
         });
         let parts = Parts::gather(&who, &BTreeMap::new(), &[]);
-        view.admit(view.hash("k1"), Purse::new(Arc::new(who), &parts), None);
+        view.admit(view.hash("k1"), Purse::new(Arc::new(who), &parts));
         view.set_ledger_time(Mono(20), LedgerTime(day(1).0 - 5000));
         let check = CheckRequest::new("k1");
         let refused = |(_, cell): &(_, EdgeCell)| {
@@ -880,7 +831,7 @@ mod tests {
             limit.allowance = Allowance::Rate(Pace { rate, burst });
         }
         let parts = Parts::gather(&who, &BTreeMap::new(), &[]);
-        view.admit(view.hash("k1"), Purse::new(Arc::new(who), &parts), None);
+        view.admit(view.hash("k1"), Purse::new(Arc::new(who), &parts));
         let answer_on = |passed| {
             let take = |purse: &Purse| purse.take(1, passed);
             let answer = |answer: Answer, _: Option<&Purse>, _| answer;
@@ -911,12 +862,11 @@ mod tests {
     fn no_check_counts_in_a_prepared_window_that_is_over_too() {
         let (view, who) = daily();
         let credential = format!("tg_live_{}", "a".repeat(50));
-        let purse = |number| {
-            let who = Arc::new(who.at(day(number)));
-            let parts = Parts::gather(&who, &BTreeMap::new(), &[]);
-            Purse::new(who, &parts)
-        };
-        view.admit(view.hash(&credential), purse(0), Some(purse(1)));
+        let [today, tomorrow] = [0, 1].map(|number| Arc::new(who.at(day(number))));
+        let parts = |who| Parts::gather(who, &BTreeMap::new(), &[]);
+        let next = Purse::new(tomorrow.clone(), &parts(&tomorrow));
+        let purse = Purse::followed_by(today.clone(), &parts(&today), next);
+        view.admit(view.hash(&credential), purse);
         let cold = |time: LedgerTime| {
             view.set_ledger_time(Mono(20), time);
             let check = CheckRequest::new(&credential);

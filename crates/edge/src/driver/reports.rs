@@ -176,6 +176,7 @@ impl Driver {
     /// at most as many as [`PRINCIPALS_MAX`](crate::view::PRINCIPALS_MAX) principals have limits, and those of
     /// principals that left the view until their issuers have heard. After [`Driver::collect`].
     pub(super) fn let_go(&mut self, now: Mono) {
+        self.view.sweep();
         let Self {
             ledger_clock,
             lessee,

@@ -6,8 +6,7 @@
 
 use super::known::Origin;
 use super::{Driver, Mono};
-use crate::credential::{Hash, Presented};
-use crate::view::TakeHash;
+use crate::credential::{Hash, Presented, TakeHash};
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
 use std::sync::Arc;

@@ -67,7 +67,7 @@ impl Driver {
         let purse = Purse::new(who.clone(), &parts);
         let ends_at = purse.principal().ends_at();
         // First: the meters that `known` retires are watched from when no later check can find them.
-        self.view.admit(hash, purse, None);
+        self.view.admit(hash, purse);
         self.known.put(now, hash, who, origin, parts.meters);
         let lead_ms = EARLY_MS - hash.spread(SPREAD_MS);
         let early = LedgerTime(ends_at.0.saturating_sub(lead_ms));
@@ -122,9 +122,8 @@ impl Driver {
                 self.lessee.open_next(before, account, cell.clone(), start);
             }
         }
-        let purse = Purse::new(who.clone(), &same);
-        self.view
-            .admit(hash, purse, Some(Purse::new(next.clone(), &parts)));
+        let purse = Purse::followed_by(who.clone(), &same, Purse::new(next.clone(), &parts));
+        self.view.admit(hash, purse);
         self.known.retire_hot(hash, now);
         self.known.set_next(hash, Prepared { who: next, parts });
     }
