@@ -106,6 +106,12 @@ impl Paced {
         admitted(credentials, &[limits])
     }
 
+    /// Two rates and a day's quota, in the second day.
+    pub(crate) fn next_day(credentials: &[Credential]) -> Self {
+        let in_day = |day| [("second", rate()), ("minute", rate()), (day, quota())];
+        Self(admitted(credentials, &[in_day("monday"), in_day("tuesday")]).into_edge())
+    }
+
     /// A rate, a day's and a month's quota, in the second day: its cells did not come at once.
     pub(crate) fn rolled(credentials: &[Credential]) -> Self {
         let in_day = |day| [("second", rate()), (day, quota()), ("month", quota())];

@@ -58,6 +58,7 @@ const CHECK: &str = "edge::check";
 const HOT: &str = "edge::check, a hot caller";
 const HOT_PACED: &str = "edge::check, hot, rates and a quota";
 const PACED: &str = "edge::check, two rates and a quota";
+const NEXT_DAY: &str = "edge::check, the same a day later";
 const THREE_GOVERNORS: &str = "governor keyed, three limiters";
 
 type Build = fn(&[Credential]) -> Box<dyn Runner>;
@@ -73,10 +74,13 @@ use case;
 /// What all is a multiple of.
 const BARE: Named = ("bare keyed atomic (ahash)", case!(Bare<ahash::RandomState>));
 
-/// The real decision first, in both forms that have goals.
+/// The real decision first, in the forms that have goals.
 const CASES: &[Named] = &[
     (CHECK, case!(edge::Check)),
     (PACED, case!(edge::Paced)),
+    (NEXT_DAY, |credentials| {
+        Box::new(edge::Paced::next_day(credentials))
+    }),
     ("edge::check, a rate and two quotas", |credentials| {
         Box::new(edge::Paced::rolled(credentials))
     }),
@@ -159,7 +163,7 @@ fn print_decision() -> bool {
         let to_bare = count / bare_count;
         println!("{name:36} {count:6.0} {to_bare:6.2}   {}", Line(found));
         // The real decision, with quotas alone and with rates.
-        if [CHECK, PACED].contains(&name) {
+        if [CHECK, PACED, NEXT_DAY].contains(&name) {
             goals.at_most(&format!("instructions, {name}"), GOAL_INSTRUCTIONS, count);
             goals.at_most(&format!("times the bare, {name}"), GOAL_RATIO, found.ratio);
         }

@@ -61,8 +61,8 @@ pub enum LimitShort {
 ///
 /// * `RATES`: the most that `rates` can have, [`RATES_MAX`] for any number; a check costs as much as if it had
 ///   so many.
-/// * `clock`: reads the exact time; asked once, and again only for a check that takes from a rate and is
-///   then refused by the next.
+/// * `now_ns`: the exact time, read since the check began.
+/// * `clock`: reads it again; asked only for a check that takes from a rate and is then refused by the next.
 ///
 /// # Errors
 /// [`LimitShort`] with the first cell that had too little.
@@ -73,6 +73,7 @@ pub enum LimitShort {
 #[inline(always)]
 pub fn take_limits<'c, const RATES: usize, Q, P, R>(
     contacts: &Contacts,
+    now_ns: u64,
     clock: impl Fn() -> u64,
     quotas: Q,
     permits: P,
@@ -83,7 +84,7 @@ where
     P: Iterator<Item = TakePermits<'c>> + Clone,
     R: Iterator<Item = TakeRate<'c>> + Clone,
 {
-    hold_limits::<RATES, _, _, _>(contacts, clock, quotas.clone(), permits, rates)?;
+    hold_limits::<RATES, _, _, _>(contacts, now_ns, clock, quotas.clone(), permits, rates)?;
     commit_all(quotas);
     Ok(())
 }
@@ -100,6 +101,7 @@ where
 #[inline(always)]
 pub fn hold_limits<'c, const RATES: usize, Q, P, R>(
     contacts: &Contacts,
+    now_ns: u64,
     clock: impl Fn() -> u64,
     quotas: Q,
     permits: P,
@@ -110,7 +112,7 @@ where
     P: Iterator<Item = TakePermits<'c>> + Clone,
     R: Iterator<Item = TakeRate<'c>> + Clone,
 {
-    take_out::<RATES, _, _, _>(contacts, clock, quotas, permits, rates.clone())?;
+    take_out::<RATES, _, _, _>(contacts, now_ns, clock, quotas, permits, rates.clone())?;
     for take in rates {
         take.cell.count(take.cost);
     }
@@ -121,6 +123,7 @@ where
 #[inline(always)]
 pub(crate) fn take_out<'c, const RATES: usize, Q, P, R>(
     contacts: &Contacts,
+    now_ns: u64,
     clock: impl Fn() -> u64,
     quotas: Q,
     permits: P,
@@ -136,14 +139,9 @@ where
         "a check takes from {RATES} rates at most"
     );
     look_all(quotas.clone()).map_err(LimitShort::Quota)?;
-    let mut seen = [0; RATES];
-    for (seen, take) in seen.iter_mut().zip(rates.clone()) {
-        *seen = take.cell.glance();
-    }
-    let now_ns = clock();
     let mut moves = [Move::default(); RATES];
     for (index, take) in rates.clone().enumerate() {
-        let planned = take.cell.plan(seen[index], contacts, now_ns, take.cost);
+        let planned = take.cell.plan(contacts, now_ns, take.cost);
         moves[index] = planned.map_err(|short| LimitShort::Rate { index, short })?;
     }
 
@@ -159,10 +157,7 @@ where
     }
     for (index, take) in rates.clone().enumerate() {
         while !take.cell.make(moves[index]) {
-            match take
-                .cell
-                .plan(take.cell.glance(), contacts, now_ns, take.cost)
-            {
+            match take.cell.plan(contacts, now_ns, take.cost) {
                 Ok(planned) => moves[index] = planned,
                 Err(short) => {
                     release(permits, usize::MAX);

@@ -277,6 +277,7 @@ impl Pockets {
         let part = at_most.min(room.saturating_sub(pocket.units()));
         let taken = take_out::<RATES_MAX, _, _, _>(
             contacts,
+            clock(),
             clock,
             self.quotas.iter().map(|cell| Take { cell, cost: part }),
             empty::<TakePermits<'_>>(),

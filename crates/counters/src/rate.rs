@@ -201,32 +201,24 @@ impl RateCell {
         now_ns: u64,
         cost: u64,
     ) -> Result<InHand, RateShort> {
-        let mut planned = self.plan(self.glance(), contacts, now_ns, cost)?;
+        let mut planned = self.plan(contacts, now_ns, cost)?;
         while !self.make(planned) {
-            planned = self.plan(self.glance(), contacts, now_ns, cost)?;
+            planned = self.plan(contacts, now_ns, cost)?;
         }
         Ok(planned.in_hand(now_ns, cost))
     }
 
-    /// What [`plan`](Self::plan) starts from. Apart, so that a check can ask for it before it reads the
-    /// clock, and the cell arrives from memory meanwhile.
-    #[inline]
-    pub(crate) fn glance(&self) -> u64 {
-        // ORDERING: Acquire, paired with the Release in `exchange`: the share that this word names is
-        // seen whole (loom_rate::take_and_replace).
-        self.word.load(Ordering::Acquire)
-    }
-
-    /// Works out what taking `cost` would do to the word that a [`glance`](Self::glance) saw, and takes
-    /// nothing.
+    /// Works out what taking `cost` would do to the word, and takes nothing.
     #[inline]
     pub(crate) fn plan(
         &self,
-        from: u64,
         contacts: &Contacts,
         now_ns: u64,
         cost: u64,
     ) -> Result<Move, RateShort> {
+        // ORDERING: Acquire, paired with the Release in `exchange`: the share that this word names is
+        // seen whole (loom_rate::take_and_replace).
+        let from = self.word.load(Ordering::Acquire);
         let [interval, whole] = self.slot(from).read();
         let now = now_ns.wrapping_mul(FINE_SPEED);
         let ahead = from.wrapping_sub(now);

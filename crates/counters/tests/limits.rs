@@ -105,6 +105,7 @@ impl Limits {
         };
         take_limits::<RATES_MAX, _, _, _>(
             &self.contacts,
+            clock(),
             clock,
             [Take { cell: quota, cost }].into_iter(),
             [TakePermits {
@@ -180,6 +181,7 @@ fn rolls_back_every_kind_when_the_same_rate_twice_is_too_much() {
     let before = limits.state();
     let taken = take_limits::<RATES_MAX, _, _, _>(
         &limits.contacts,
+        0,
         || 0,
         [Take {
             cell: quota,

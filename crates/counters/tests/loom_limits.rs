@@ -60,20 +60,20 @@ impl Cells {
         });
         let permits = once(self.permit());
         let rates = once(rate(&self.rates[0]));
-        take_limits::<RATES_MAX, _, _, _>(&self.contacts, || 0, quotas, permits, rates)
+        take_limits::<RATES_MAX, _, _, _>(&self.contacts, 0, || 0, quotas, permits, rates)
     }
 
     /// Takes one unit of the permit and of both rates.
     fn take_both_rates(&self) -> Result<(), LimitShort> {
         let permits = once(self.permit());
         let rates = self.rates.iter().map(rate);
-        take_limits::<RATES_MAX, _, _, _>(&self.contacts, || 0, empty(), permits, rates)
+        take_limits::<RATES_MAX, _, _, _>(&self.contacts, 0, || 0, empty(), permits, rates)
     }
 
     /// Takes the unit of the second rate alone.
     fn take_second_rate(&self) -> Result<(), LimitShort> {
         let rates = once(rate(&self.rates[1]));
-        take_limits::<RATES_MAX, _, _, _>(&self.contacts, || 0, empty(), empty(), rates)
+        take_limits::<RATES_MAX, _, _, _>(&self.contacts, 0, || 0, empty(), empty(), rates)
     }
 }
 

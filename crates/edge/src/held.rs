@@ -61,6 +61,7 @@ impl Held {
         let limit_of = |places: &[usize], index: usize| places.get(index).copied().unwrap_or(0);
         hold_limits::<RATES_MAX, _, _, _>(
             contacts.map_or(&none, |contacts| contacts.table()),
+            clock::nanos(),
             clock::nanos,
             quotas.iter().map(|(_, cell)| Take {
                 cell: cell.quota(),

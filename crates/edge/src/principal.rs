@@ -26,12 +26,17 @@ pub(crate) struct Principal {
     pub(crate) naming: Naming,
     /// In the order of `who.limits`.
     cells: Box<[LimitCell]>,
+    /// What its shares are bound to, where it has any: here a check finds it without a look at the cells.
+    pub(crate) contacts: Option<Arc<SlotContacts>>,
     /// Set by all that its meters do not show: checks that were refused or wait, requests under way, use while nobody can
     /// be asked.
     in_use: AtomicBool,
     /// What its checks take from once a window ends, where that is prepared.
     pub(crate) next: Option<Box<Purse>>,
 }
+
+// With its two counts of references a line of the cache.
+const _: () = assert!(size_of::<Principal>() == 48);
 
 /// The cell of one limit.
 #[derive(Clone)]
@@ -251,6 +256,10 @@ impl Principal {
             who,
             naming,
             cells,
+            contacts: parts
+                .shares
+                .first()
+                .map(|(_, cell)| cell.contacts().clone()),
             in_use,
             next: None,
         }
@@ -262,6 +271,7 @@ impl Principal {
             who: self.who.clone(),
             naming: self.naming,
             cells: self.cells.clone(),
+            contacts: self.contacts.clone(),
             in_use: AtomicBool::new(false),
             next: None,
         }

@@ -1,6 +1,6 @@
 //! [`Purse`]: what a check takes from, all or none.
 //!
-//! Owns the layouts: the usual ones, where all cells of a principal lie in one block, with quotas alone or with rates,
+//! Owns the layouts: the usual ones, where all cells of a principal lie in one block, with quotas alone or with rates, or in two;
 //! and the general one, lists sorted by address (accounts shared with other keys, more than fit a block). A purse is
 //! what the view finds at a credential's place, with no step in between. Refuses to make cells: `principal.rs` does.
 //! Next: `view.rs`, whose checks take.
@@ -86,12 +86,21 @@ enum Cells {
     /// The first cells of one block: one or two rates, and one quota or none.
     Rates {
         block: Arc<LimitBlock>,
-        contacts: Arc<SlotContacts>,
+        contacts: Bond,
         rates: u8,
         quotas: u8,
     },
+    /// What `Rates` becomes when a window ends: the rates stay in their block, quota and meter are the first of a new one.
+    Rolled {
+        block: Arc<LimitBlock>,
+        window: Arc<CellBlock>,
+        rates: u8,
+    },
     Apart(Arc<Apart>),
 }
+
+/// What shares are bound to; `None` where there are no rates.
+type Bond = Option<Arc<SlotContacts>>;
 
 /// Cells that lie in several places; quotas and rates sorted by address. Usual numbers of them lie here, and not one more
 /// step away.
@@ -99,8 +108,7 @@ struct Apart {
     quotas: SmallVec<[CellRef; 2]>,
     rates: SmallVec<[RateRef; 2]>,
     usages: SmallVec<[UsageRef; 1]>,
-    /// Where there are rates.
-    contacts: Option<Arc<SlotContacts>>,
+    contacts: Bond,
 }
 
 impl Purse {
@@ -208,6 +216,7 @@ impl Purse {
 
     #[inline(always)]
     pub(crate) fn take_here(&self, cost: Units, passed: Passed) -> Result<(), Short> {
+        prefetch(&*self.principal);
         match &self.cells {
             Cells::Quotas {
                 block,
@@ -238,8 +247,6 @@ impl Purse {
                 rates,
                 quotas,
             } if passed.is_none() => {
-                self.fetch_principal();
-                let contacts = contacts.table();
                 let ([first, second], quota) = (block.rates(), block.quota());
                 let taken = match (rates, quotas) {
                     (1, 0) => take_few(contacts, [first], [], cost),
@@ -253,20 +260,36 @@ impl Purse {
                 block.usage().add(cost);
                 Ok(())
             }
+            Cells::Rolled {
+                block,
+                window,
+                rates,
+            } if passed.is_none() => self.take_rolled(block, window, *rates, cost),
             _ => self.take_others(cost, passed),
         }
     }
 
-    /// Has the processor fetch what the decision's handle needs while it fetches the cells. The exact clock and every
-    /// locked step wait for what was asked for before them, so behind those it would be a wait of its own.
-    #[inline]
-    fn fetch_principal(&self) {
-        std::hint::black_box(Arc::strong_count(&self.principal));
+    #[inline(always)]
+    fn take_rolled(
+        &self,
+        block: &LimitBlock,
+        window: &CellBlock,
+        rates: u8,
+        cost: Units,
+    ) -> Result<(), Short> {
+        let contacts = &self.principal.contacts;
+        let ([first, second], [quota, ..]) = (block.rates(), window.quotas());
+        let taken = match rates {
+            1 => take_few(contacts, [first], [quota], cost),
+            _ => take_few(contacts, [first, second], [quota], cost),
+        };
+        taken.map_err(|short| self.short_of(short, |_| quota, |index| block.rates()[index]))?;
+        window.usages()[0].add(cost);
+        Ok(())
     }
 
     #[inline(never)]
     fn take_apart(&self, apart: &Apart, cost: Units) -> Result<(), Short> {
-        self.fetch_principal();
         apart
             .take(cost)
             .map_err(|short| self.short_of(short, |at| &apart.quotas[at], |at| &apart.rates[at]))?;
@@ -315,9 +338,25 @@ impl Purse {
             }
             Cells::Hot(hot) => hot.plain().usages(),
             Cells::Rates { block, .. } => smallvec![block.clone().into()],
+            Cells::Rolled { window, .. } => UsageRef::new(window.clone(), 0).into_iter().collect(),
             Cells::Apart(apart) => apart.usages.clone(),
         }
     }
+}
+
+/// Has the processor fetch the line where something begins. The exact clock and every locked step wait for the loads
+/// before them, but not for this. Of a principal it is the line that a decision's handle counts in.
+#[inline(always)]
+fn prefetch<T>(what: &T) {
+    prefetch_index::prefetch_index(std::slice::from_ref(what), 0);
+}
+
+#[inline(always)]
+fn table_of(contacts: &Bond) -> &Contacts {
+    contacts
+        .as_ref()
+        .expect("whoever has a rate has contacts")
+        .table()
 }
 
 #[inline(always)]
@@ -332,13 +371,18 @@ fn take_first<const COUNT: usize>(block: &CellBlock, cost: Units) -> Result<(), 
 /// One copy for each pair of numbers, as loops over arrays vanish.
 #[inline(never)]
 fn take_few<const RATES: usize, const QUOTAS: usize>(
-    contacts: &Contacts,
+    contacts: &Bond,
     rates: [&RateCell; RATES],
     quotas: [&QuotaCell; QUOTAS],
     cost: Units,
 ) -> Result<(), LimitShort> {
+    rates.into_iter().for_each(prefetch);
+    quotas.into_iter().for_each(prefetch);
+    // Before anything is looked at: the cells come from memory meanwhile.
+    let now_ns = clock::nanos();
     take_limits::<RATES, _, _, _>(
-        contacts,
+        table_of(contacts),
+        now_ns,
         clock::nanos,
         quotas.iter().map(|cell| Take { cell, cost }),
         std::iter::empty::<TakePermits<'_>>(),
@@ -377,10 +421,7 @@ impl Apart {
         // In the one global order that takes of several cells need.
         quotas.sort();
         rates.sort();
-        let contacts = principal.cells().find_map(|(_, cell)| match cell {
-            LimitCell::Share(cell) if !rates.is_empty() => Some(cell.contacts().clone()),
-            _ => None,
-        });
+        let contacts = principal.contacts.clone().filter(|_| !rates.is_empty());
         Self {
             quotas,
             rates,
@@ -391,11 +432,9 @@ impl Apart {
 
     fn take(&self, cost: Units) -> Result<(), LimitShort> {
         let quotas = self.quotas.iter().map(|cell| Take { cell, cost });
-        let Some(contacts) = &self.contacts else {
-            return take_all(quotas).map_err(LimitShort::Quota);
-        };
-        let contacts = contacts.table();
+        let contacts = &self.contacts;
         match (&*self.rates, &*self.quotas) {
+            ([], _) => take_all(quotas).map_err(LimitShort::Quota),
             ([a], []) => take_few(contacts, [a], [], cost),
             ([a], [q]) => take_few(contacts, [a], [q], cost),
             ([a], [q, r]) => take_few(contacts, [a], [q, r], cost),
@@ -403,7 +442,8 @@ impl Apart {
             ([a, b], [q]) => take_few(contacts, [a, b], [q], cost),
             ([a, b], [q, r]) => take_few(contacts, [a, b], [q, r], cost),
             (rates, _) => take_limits::<RATES_MAX, _, _, _>(
-                contacts,
+                table_of(contacts),
+                clock::nanos(),
                 clock::nanos,
                 quotas,
                 std::iter::empty::<TakePermits<'_>>(),
@@ -412,10 +452,10 @@ impl Apart {
         }
     }
 
-    /// The same cells as one block has them, if they are its first ones.
+    /// The same cells as one block or two have them, if they are their first ones.
     fn together(&self, principal: &Principal) -> Option<Cells> {
-        if let Some(contacts) = &self.contacts {
-            return self.in_limit_block(contacts);
+        if !self.rates.is_empty() {
+            return self.in_limit_block();
         }
         // The place of a quota is to be that of its limit.
         let mut limits = principal.cells().zip(&self.quotas);
@@ -444,20 +484,36 @@ impl Apart {
         })
     }
 
-    fn in_limit_block(&self, contacts: &Arc<SlotContacts>) -> Option<Cells> {
+    fn in_limit_block(&self) -> Option<Cells> {
         let (block, _) = self.rates.first()?.home();
         let mut rates = self.rates.iter().map(RateRef::home).enumerate();
+        if !rates.all(|(place, (of, at))| at == place && Arc::ptr_eq(of, block)) {
+            return None;
+        }
+        let rates = u8::try_from(self.rates.len()).ok()?;
+        if let Some(Cells::Quotas {
+            block: window,
+            quotas: 1,
+            usages: 1,
+        }) = self.in_cell_block()
+        {
+            let block = block.clone();
+            return Some(Cells::Rolled {
+                block,
+                window,
+                rates,
+            });
+        }
         let is_here = |home: &Home| matches!(home, Home::Limits(of) if Arc::ptr_eq(of, block));
         let [usage] = &*self.usages else { return None };
-        let all = rates.all(|(place, (of, at))| at == place && Arc::ptr_eq(of, block))
-            && self.quotas.iter().all(|cell| is_here(cell.home()))
+        let all = self.quotas.iter().all(|cell| is_here(cell.home()))
             // Two limits on one account take from it twice.
             && self.quotas.len() <= 1
             && is_here(usage.home());
         all.then_some(Cells::Rates {
             block: block.clone(),
-            contacts: contacts.clone(),
-            rates: u8::try_from(self.rates.len()).ok()?,
+            contacts: self.contacts.clone(),
+            rates,
             quotas: u8::try_from(self.quotas.len()).ok()?,
         })
     }
@@ -636,6 +692,11 @@ pub(crate) mod tests {
                     parts = Parts::gather(&who, &open, &[]);
                 }
                 let purse = Purse::new(who, &parts);
+                assert_eq!(
+                    matches!(purse.cells, Cells::Rolled { .. }),
+                    is_rolled && ["rq", "rrq", "qrr"].contains(&limits)
+                );
+                assert_eq!(*purse.usages(), [parts.meters[0].usage.clone()]);
                 let end = End::new(Mono(u64::MAX));
                 for (limit, (_, cell)) in purse.principal.cells().enumerate() {
                     let units = tens(poor, limit);
