@@ -10,6 +10,7 @@ use crate::counts::CheckCounts;
 use crate::credential::{self, HashKeys, Presented};
 use crate::decision::{CheckRequest, Decision, Outcome, Reason};
 use crate::driver::{ANSWERS_MS, ASKS_MAX, Ask, Driver, EVENTS_MAX, Inputs, Told, Wake};
+use crate::held::Permits;
 use crate::journal::{Journal, JournalEntry, JournalError};
 use crate::link::{Introduction, Link};
 use crate::principal::{LimitCell, Principal};
@@ -298,18 +299,30 @@ impl Edge {
     /// [`SettleError`]; nothing has changed then.
     pub fn settle(&self, id: ReservationId, used: Option<Units>) -> Result<Units, SettleError> {
         let settled = self.view.reservations.settle(id, used)?;
-        for account in settled.awaited {
+        self.tell_released(settled.awaited);
+        Ok(settled.units)
+    }
+
+    fn tell_released(&self, awaited: Vec<AccountId>) {
+        for account in awaited {
             // A full queue drops it: whoever waits looks again by itself, only later.
             let _ = self.asks.try_send(Ask::Released { account });
         }
-        Ok(settled.units)
     }
 
     /// A reservation that ends with what it is held by: dropped, it counts in full, as the handler of a request that was
     /// broken off may have done its work.
+    ///
+    /// Its permits are in use for as long as the guard lives, also beyond the reservation's `ttl`: then only its units
+    /// count in full.
     pub fn hold(&self, id: ReservationId) -> Reservation {
         let edge = self.clone();
-        Reservation { edge, id: Some(id) }
+        let permits = self.view.reservations.take_permits(id);
+        Reservation {
+            edge,
+            id: Some(id),
+            permits,
+        }
     }
 
     /// Counts use that has happened already. What the caller's quotas have no units for counts as well, as
@@ -715,13 +728,14 @@ pub struct Reservation {
     edge: Edge,
     /// Until it is settled.
     id: Option<ReservationId>,
+    permits: Permits,
 }
 
 impl Reservation {
     /// As [`Edge::settle`].
     ///
     /// # Errors
-    /// As there; the reservation stands until its time is over then.
+    /// As there; its units stay reserved until its time is over then.
     pub fn settle(mut self, used: Units) -> Result<Units, SettleError> {
         let id = self.id.take().ok_or(SettleError::Unknown)?;
         self.edge.settle(id, Some(used))
@@ -735,6 +749,8 @@ impl Drop for Reservation {
         {
             tracing::debug!(%id, %error, "a reservation had ended before its request");
         }
+        let awaited = std::mem::take(&mut self.permits).release();
+        self.edge.tell_released(awaited);
     }
 }
 

@@ -11,7 +11,6 @@ use crate::purse::{Passed, Short};
 use crate::share::{ShareCell, Shared, wait_ms};
 use std::sync::Arc;
 use tollgate_core::account::{AccountId, Name};
-use tollgate_core::catalog::Allowance;
 use tollgate_core::ids::Units;
 use tollgate_core::message::{Principal as Who, PrincipalLimit};
 use tollgate_counters::{
@@ -29,8 +28,31 @@ pub(crate) struct Held {
     /// Of each so many units.
     quotas: Vec<EdgeCell>,
     units: Units,
-    /// Of each [`PERMITS`]. The whole cells: an account that nobody has any more counts no permits.
-    permits: Vec<ShareCell>,
+    permits: Permits,
+}
+
+/// Of each account [`PERMITS`]. The whole cells: an account that nobody has any more counts no permits.
+#[derive(Default)]
+#[must_use = "whoever drops them loses them"]
+pub(crate) struct Permits(Vec<(AccountId, ShareCell)>);
+
+impl Permits {
+    /// How many they are.
+    pub(crate) fn count(&self) -> Units {
+        self.0.len() as Units * PERMITS
+    }
+
+    /// Gives them back. Answers the accounts of which somebody waits for one.
+    pub(crate) fn release(self) -> Vec<AccountId> {
+        let mut awaited = Vec::new();
+        for (account, cell) in self.0 {
+            if let Shared::Permits(permits) = cell.units() {
+                permits.release(PERMITS);
+            }
+            awaited.extend(cell.is_awaited().then_some(account));
+        }
+        awaited
+    }
 }
 
 impl Held {
@@ -82,20 +104,21 @@ impl Held {
                 Short::Pace(limit_of(&places(&rates), index), wait_ms(short))
             }
         })?;
+        let account_of = |limit: usize| principal.who().limits[limit].account.clone();
+        let permits = permits
+            .into_iter()
+            .map(|(limit, _, cell)| (account_of(limit), cell.clone()));
         Ok(Self {
             who: principal.shared_who(),
             quotas: quotas.into_iter().map(|(_, cell)| cell.clone()).collect(),
             units,
-            permits: permits.iter().map(|(.., cell)| (*cell).clone()).collect(),
+            permits: Permits(permits.collect()),
         })
     }
 
-    /// Accounts of which somebody waits for one of its permits.
-    pub(crate) fn awaited(&self) -> Vec<AccountId> {
-        let is_awaited = self.permits.iter().any(ShareCell::is_awaited);
-        let limits = self.who.limits.iter().filter(|_| is_awaited);
-        let permits = limits.filter(|limit| matches!(limit.allowance, Allowance::Permits(_)));
-        permits.map(|limit| limit.account.clone()).collect()
+    /// Its permits are the caller's to release from here on.
+    pub(crate) fn take_permits(&mut self) -> Permits {
+        std::mem::take(&mut self.permits)
     }
 
     /// Whose they are.
@@ -108,19 +131,15 @@ impl Held {
         self.units
     }
 
-    /// It came to `used` units, at most what it holds; the rest goes back. Answers whose meters are to count them.
-    pub(crate) fn settle(self, used: Units) -> Arc<Who> {
+    /// It came to `used` units, at most what it holds; the rest goes back. Answers whose meters are to count them,
+    /// and the permits that it still has.
+    pub(crate) fn settle(self, used: Units) -> (Arc<Who>, Permits) {
         let used = used.min(self.units);
         for cell in &self.quotas {
             cell.quota().commit(used);
             cell.quota().put_back(self.units.saturating_sub(used));
         }
-        for cell in &self.permits {
-            if let Shared::Permits(permits) = cell.units() {
-                permits.release(PERMITS);
-            }
-        }
-        self.who
+        (self.who, self.permits)
     }
 }
 

@@ -4,7 +4,7 @@
 //! may have been done. Refuses to decide who gets one: that is a check like any other (`held.rs`). A reservation belongs to
 //! this edge and dies with it: its units are then out, as all that a lost edge held.
 
-use crate::held::{Held, Unleased};
+use crate::held::{Held, Permits, Unleased};
 use crate::principal::Principal;
 use crate::purse::{Passed, Short};
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,6 +105,8 @@ struct Table {
     by_end: BTreeSet<(Mono, u64)>,
     /// How many are open of each customer that has any.
     of_customer: BTreeMap<Name, usize>,
+    /// See [`Reservations::overrun`].
+    overrun: Units,
 }
 
 impl Table {
@@ -209,12 +211,24 @@ impl Reservations {
             return Err(SettleError::Above { found, reserved });
         }
         let held = table.remove(id.number).ok_or(SettleError::Unknown)?;
-        let settled = Settled {
-            units: used.unwrap_or(reserved),
-            awaited: held.awaited(),
-        };
-        self.end(&table, held, settled.units);
-        Ok(settled)
+        let units = used.unwrap_or(reserved);
+        let awaited = self.end(&table, held, units).release();
+        Ok(Settled { units, awaited })
+    }
+
+    /// The permits of a reservation that stands are the caller's to release from here on, however that ends.
+    pub(crate) fn take_permits(&self, id: ReservationId) -> Permits {
+        let mut table = self.table();
+        let open = table
+            .open
+            .get_mut(&id.number)
+            .filter(|_| id.edge == self.edge);
+        open.map_or_else(Permits::default, |open| open.held.take_permits())
+    }
+
+    /// Permits that came back because a reservation's time was over, since the start: its request may have gone on.
+    pub(crate) fn overrun(&self) -> Units {
+        self.table().overrun
     }
 
     /// Settles in full whatever should have been by `now`. Answers how many there were.
@@ -228,16 +242,20 @@ impl Reservations {
                 unreachable!("both tables have the same reservations");
             };
             let used = held.units();
-            self.end(&table, held, used);
+            let permits = self.end(&table, held, used);
+            table.overrun += permits.count();
+            // Whoever waits looks again by itself.
+            permits.release();
             count += 1;
         }
         count
     }
 
     /// Under the lock: once the last ones have ended, all that any came to is there to be reported.
-    fn end(&self, _: &MutexGuard<'_, Table>, held: Held, used: Units) {
-        let who = held.settle(used);
+    fn end(&self, _: &MutexGuard<'_, Table>, held: Held, used: Units) -> Permits {
+        let (who, permits) = held.settle(used);
         self.extra.add(&who, used, Vec::new());
+        permits
     }
 }
 

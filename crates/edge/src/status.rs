@@ -76,7 +76,7 @@ pub struct TrafficCounts {
     pub asks: u64,
     /// Times that a node's clock and this one did not run alike: all shares of that node ended.
     pub clocks_differed: u64,
-    /// Permits that were in use when the contact they were granted under ended.
+    /// Permits that were in use when the contact they were granted under ended, or their reservation's time.
     pub overrun: Units,
 }
 

@@ -206,7 +206,7 @@ fn traffic(page: &mut Page, status: &Status) {
         ),
         (
             "permits_overrun_total",
-            "Permits that were in use when the contact they were granted under ended.",
+            "Permits that were in use when the contact they were granted under ended, or their reservation's time.",
             traffic.overrun,
         ),
         (

@@ -663,7 +663,7 @@ impl Driver {
                 shares: rates.shares,
                 asks: rates.asks,
                 clocks_differed: rates.clocks_differed,
-                overrun: rates.overrun,
+                overrun: rates.overrun + self.view.reservations.overrun(),
                 ..self.traffic
             },
             // Whoever asks for the status fills it in.

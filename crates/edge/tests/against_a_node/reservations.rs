@@ -8,7 +8,7 @@ use tollgate_edge::{
     CheckRequest, Cost, Edge, LimitKind, RESERVATION_TTL, Reason, ReservationId, SettleError,
 };
 
-fn permits(permits: u64) -> Limit {
+pub(crate) fn permits(permits: u64) -> Limit {
     Limit {
         allowance: Allowance::Permits(permits),
         ..limit("at-once", Per::Customer, 0)
@@ -177,4 +177,34 @@ async fn a_quota_counts_what_a_request_came_to_and_what_is_reported_beyond_it() 
         "settled, out, and beyond the limit"
     );
     assert_eq!(state.used(), 107);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_permit_outlasts_its_reservation_while_it_is_held_and_else_counts_as_overrun() {
+    let world = World::with_nodes(1);
+    let limits = [permits(1), limit("units", Per::Customer, 100)];
+    let key = world.state().add_customer("acme", &limits);
+    let edge = world.edge("e").await;
+    let first = reserve_many(&edge, &key, 1, 1).await[0];
+    assert_eq!(edge.settle(first, Some(0)), Ok(0));
+    let request = CheckRequest::new(&key);
+    let briefly = async || {
+        edge.reserve(&request, Duration::from_secs(2))
+            .await
+            .1
+            .unwrap()
+    };
+    let held = edge.hold(briefly().await);
+    world
+        .until("its time is over", |state| state.used() == 1)
+        .await;
+    assert_eq!(
+        reserve(&edge, &key, 1).await,
+        Err(Reason::ConcurrencyExceeded)
+    );
+    assert_eq!(edge.status().traffic.overrun, 0);
+    drop(held);
+    briefly().await;
+    until("it is counted", || edge.status().traffic.overrun == 1).await;
+    reserve_many(&edge, &key, 1, 1).await;
 }
