@@ -434,7 +434,11 @@ impl Edge {
                     passed.add(limit);
                     passed_until = passed_until.min(asked_at.plus_ms(ASK_TTL_MS));
                 }
-                matches!(told, Ok(Ok(_)))
+                match told {
+                    // Whoever has a share has an answer of its own.
+                    Ok(Ok(Told::Unanswered)) => outcome.reason == Reason::Unavailable,
+                    told => matches!(told, Ok(Ok(_))),
+                }
             };
             if clock::now() >= passed_until {
                 (passed, passed_until) = (Passed::default(), Mono(u64::MAX));

@@ -148,7 +148,10 @@ impl Rates {
                 }
                 look_again(wake);
             }
-            AskEnd::Unanswered => drop(wake),
+            AskEnd::Unanswered => {
+                // Nobody waits any more: as good.
+                let _ = wake.send(Told::Unanswered);
+            }
         }
     }
 }

@@ -25,6 +25,8 @@ pub(crate) enum Told {
     LookAgain,
     /// That the rate it asked for lets it pass, once and now.
     Passes,
+    /// That no issuer answered what it asked of a rate or of permits: the slot may be moving.
+    Unanswered,
     /// That too many ask at once. It is not to pass for that, whatever its limits say of times when nobody can be asked.
     Busy,
 }

@@ -1,11 +1,12 @@
 //! Rates over edges that each know only their own share.
 
-use crate::world::{DEADLINE, World, allow, limit, until};
+use crate::world::{DEADLINE, World, allow, limit, ready, until};
 use std::time::{Duration, Instant};
 use tollgate_core::account::Per;
 use tollgate_core::catalog::{Allowance, Limit, Pace};
+use tollgate_core::ids::NodeId;
 use tollgate_core::rate::Rate;
-use tollgate_edge::{CheckRequest, Cost, Edge, LimitKind, LimitState, Reason};
+use tollgate_edge::{CheckRequest, Cost, Edge, EdgeConfig, LimitKind, LimitState, Reason};
 
 pub(crate) fn rate(per_second: u64, burst: u64) -> Limit {
     Limit {
@@ -160,4 +161,32 @@ async fn a_quota_is_not_touched_where_the_rate_refuses() {
     assert!(admitted > 0);
     assert!(edge.close(DEADLINE).await.closed);
     assert_eq!(world.state().sums().0, admitted, "settled as admitted");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_check_that_waits_while_its_slot_moves_asks_the_next_issuer() {
+    let world = World::with_nodes(2);
+    world.state().spread(&[NodeId(1)]);
+    // Too small to be divided: each check asks.
+    let key = world.state().add_customer("acme", &[rate(100, 1)]);
+    let config = EdgeConfig {
+        cold_deadline: DEADLINE,
+        ..world.config("e")
+    };
+    let edge = ready(config).await;
+    let request = CheckRequest::new(&key);
+    until("the caller is known", || {
+        edge.check(&request).customer().is_some()
+    })
+    .await;
+    world.state().mute(NodeId(1));
+    let (decision, ()) = tokio::join!(edge.check_or_wait(&request), async {
+        until("it has asked", || edge.status().traffic.asks > 0).await;
+        world.state().spread(&[NodeId(2)]);
+    });
+    // The bucket of a new epoch begins empty.
+    assert!(
+        matches!(decision.reason(), Reason::Ok | Reason::RateLimited),
+        "{decision:?}"
+    );
 }
