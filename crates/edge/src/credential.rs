@@ -171,6 +171,11 @@ pub(crate) fn is_well_formed(presented: &str) -> bool {
     tollgate_core::credential::parse(presented).is_ok()
 }
 
+/// The slot of its customer; `None` for what [`is_well_formed`] refuses.
+pub(crate) fn slot(presented: &str) -> Option<Slot> {
+    Some(tollgate_core::credential::parse(presented).ok()?.slot())
+}
+
 /// What to ask a node about; `None` for what [`is_well_formed`] refuses.
 pub(crate) fn parse(presented: &str) -> Option<Presented> {
     let parts = tollgate_core::credential::parse(presented).ok()?;

@@ -264,9 +264,7 @@ impl Edge {
     /// What [`Edge::check_or_wait`] would say, by the best estimate, without taking anything.
     pub async fn peek(&self, request: &CheckRequest<'_>) -> Decision {
         let take = |purse: &Purse, now, _| look(purse.principal(), now, request.cost.units());
-        let (decision, _) = self
-            .wait(request, Mode::Peek, take, Otherwise::Refuse)
-            .await;
+        let (decision, _) = self.wait(request, Mode::Peek, take, Otherwise::GoOn).await;
         decision
     }
 
@@ -399,8 +397,10 @@ impl Edge {
         if cold.is_none() {
             return (decision, taken);
         }
-        if let Some(Lacking::Ready) = cold
-            && let Some(decision) = self.go_on_or_wait(request, otherwise).await
+        let goes_on = otherwise == Otherwise::GoOn;
+        if goes_on
+            && (matches!(cold, Some(Lacking::Ready)) || self.is_in_vain(request, &decision.outcome))
+            && let Some(decision) = self.go_on_or_wait(request, mode).await
         {
             return (decision, None);
         }
@@ -460,8 +460,9 @@ impl Edge {
                 Some(_) => {}
             }
         }
-        if decision.reason() == Reason::Unavailable
-            && let Some(decision) = self.go_on_or_wait(request, otherwise).await
+        if goes_on
+            && decision.reason() == Reason::Unavailable
+            && let Some(decision) = self.go_on_or_wait(request, mode).await
         {
             return (decision, None);
         }
@@ -469,27 +470,25 @@ impl Edge {
         (decision, None)
     }
 
+    /// Whether a check has no answer of its own, and whom it would ask is silent.
+    fn is_in_vain(&self, request: &CheckRequest<'_>, outcome: &Outcome) -> bool {
+        outcome.reason == Reason::Unavailable && self.view.is_silent(request.credential)
+    }
+
     /// The decision of the caller's limits for when nobody can be asked.
-    fn go_on(&self, request: &CheckRequest<'_>, otherwise: Otherwise) -> Option<Decision> {
-        if otherwise == Otherwise::Refuse {
-            return None;
-        }
+    fn go_on(&self, request: &CheckRequest<'_>, mode: Mode) -> Option<Decision> {
         let now = clock::of_checks();
-        let principal = self.view.go_on(now, request)?;
+        let principal = self.view.go_on(now, request, mode)?;
         Some(self.on_purpose(now, principal, Reason::Emergency))
     }
 
     /// As [`Edge::go_on`], but waits until the check's caller is in the view: where it rested, and where the check names
     /// somebody within it, the driver needs no node for that.
-    async fn go_on_or_wait(
-        &self,
-        request: &CheckRequest<'_>,
-        otherwise: Otherwise,
-    ) -> Option<Decision> {
-        let mut decision = self.go_on(request, otherwise);
+    async fn go_on_or_wait(&self, request: &CheckRequest<'_>, mode: Mode) -> Option<Decision> {
+        let mut decision = self.go_on(request, mode);
         // First the credential's caller, then the one within it.
         for _ in 0..2 {
-            if decision.is_some() || otherwise == Otherwise::Refuse {
+            if decision.is_some() {
                 break;
             }
             let (wake, woken) = oneshot::channel();
@@ -498,7 +497,7 @@ impl Edge {
             }
             // Also when nobody woke it: it may be there by now.
             let _ = tokio::time::timeout(self.cold_deadline, woken).await;
-            decision = self.go_on(request, otherwise);
+            decision = self.go_on(request, mode);
         }
         decision
     }
@@ -587,7 +586,7 @@ impl Edge {
         let (ask, answer) = match lacking {
             Lacking::Ready => {
                 if !waits {
-                    if let Some(decision) = self.go_on(request, Otherwise::GoOn) {
+                    if let Some(decision) = self.go_on(request, Mode::Take) {
                         return decision.outcome;
                     }
                     self.bring(request, None);
@@ -658,6 +657,12 @@ impl Edge {
                 // The one who waits for it is the caller.
                 let _ = wake.send(Told::Busy);
             }
+        }
+        if !waits
+            && self.is_in_vain(request, &answer.outcome)
+            && let Some(decision) = self.go_on(request, Mode::Take)
+        {
+            return decision.outcome;
         }
         self.counted(waits, answer.outcome)
     }

@@ -280,6 +280,7 @@ impl FakeEdge {
             },
             nodes: Vec::new(),
             strangers: BTreeMap::new(),
+            silent_slots: 0,
             revision: self.view.revision(),
             stale_ms: self.view.stale_ms(now),
             ready: self.view.is_ready(now),

@@ -197,6 +197,22 @@ pub(crate) fn take_anyway(
     Ok(unleased)
 }
 
+/// Whether [`take_anyway`] would find what it needs.
+pub(crate) fn has_anyway(
+    principal: &Principal,
+    units: Units,
+    may_lack: impl Fn(&PrincipalLimit) -> bool,
+) -> bool {
+    let mut needed = principal.cells().filter(|(limit, _)| !may_lack(limit));
+    needed.all(|(_, cell)| {
+        cell.gather_for(units);
+        match cell {
+            LimitCell::Quota(cell) => cell.quota().free() >= units,
+            LimitCell::Share(cell) => cell.is_of_permits() || cell.level() >= units,
+        }
+    })
+}
+
 /// Takes what is free, at most `at_most`, into the caller's hand.
 fn take_some(cell: &QuotaCell, at_most: Units) -> Units {
     let mut wanted = at_most;

@@ -89,6 +89,8 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// Issuers that the configuration does not name, each with how many slots it has: their accounts get no units here.
     pub strangers: BTreeMap<NodeId, usize>,
+    /// Slots whose issuer has not answered under a confirmation for 3 s: their checks go by `on_unavailable`.
+    pub silent_slots: usize,
     /// The catalog revision it has acted on.
     pub revision: Revision,
     /// How old the last proof is that this view was current, in ms; `None` while there was none.

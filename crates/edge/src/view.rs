@@ -8,7 +8,7 @@ use crate::clock;
 use crate::counts::{Counts, Entered};
 use crate::credential::{self, Hash, HashKeys};
 use crate::decision::{CheckRequest, Outcome, Reason};
-use crate::held::{PERMITS, take_anyway};
+use crate::held::{PERMITS, has_anyway, take_anyway};
 use crate::hot::Hot;
 use crate::principal::{LimitCell, Principal};
 use crate::principals::{Pinned, Principals};
@@ -19,7 +19,7 @@ use crate::sources::Sources;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tollgate_core::catalog::{Allowance, OnUnavailable};
-use tollgate_core::ids::{Incarnation, Revision, Units};
+use tollgate_core::ids::{Incarnation, Revision, Slot, Units};
 use tollgate_core::message::{Principal as Who, PrincipalLimit};
 use tollgate_core::time::{LedgerTime, Mono};
 use tollgate_counters::FlatMap;
@@ -118,6 +118,8 @@ pub(crate) struct View {
     acted: AtomicU64,
     /// Index of the highest catalog revision heard of.
     known: AtomicU64,
+    /// For each slot, whether its issuer is silent.
+    silent: Box<[AtomicBool]>,
 }
 
 impl View {
@@ -136,6 +138,7 @@ impl View {
             incarnation: AtomicU64::new(0),
             acted: AtomicU64::new(0),
             known: AtomicU64::new(0),
+            silent: Slot::all().map(|_| AtomicBool::new(false)).collect(),
         }
     }
 
@@ -381,11 +384,27 @@ impl View {
     /// Decides while nobody can be asked, as the caller's limits say; `None` where one of them denies it, or has nothing
     /// left, and of callers that are not known.
     #[cold]
-    pub(crate) fn go_on(&self, now: Mono, request: &CheckRequest<'_>) -> Option<Arc<Principal>> {
+    pub(crate) fn go_on(
+        &self,
+        now: Mono,
+        request: &CheckRequest<'_>,
+        mode: Mode,
+    ) -> Option<Arc<Principal>> {
         let may_lack = |limit: &PrincipalLimit| limit.on_unavailable == OnUnavailable::Allow;
-        self.take_anyway(now, request, Reason::Emergency, |who| {
-            goes_on(who).then_some(may_lack)
+        let units = request.cost.units();
+        self.decide_anyway(now, request, Reason::Emergency, |principal| {
+            goes_on(principal.who())
+                && match mode {
+                    Mode::Peek => has_anyway(principal, units, may_lack),
+                    Mode::Take | Mode::TakeOn(_) => self.count_anyway(principal, units, may_lack),
+                }
         })
+    }
+
+    /// Whether the issuer of a credential's slot has not answered for a while: see `driver/silence.rs`.
+    pub(crate) fn is_silent(&self, presented: &str) -> bool {
+        let slot = credential::slot(presented);
+        slot.is_some_and(|slot| self.silent[slot.index()].load(Ordering::Relaxed))
     }
 
     /// Where whom a check names is to stand before [`View::go_on`] can decide; `None` where that would not help.
@@ -407,18 +426,33 @@ impl View {
     /// are not known.
     #[cold]
     pub(crate) fn record(&self, now: Mono, request: &CheckRequest<'_>) -> Option<Arc<Principal>> {
-        self.take_anyway(now, request, Reason::Overage, |_| {
-            Some(|_: &PrincipalLimit| true)
+        self.decide_anyway(now, request, Reason::Overage, |principal| {
+            self.count_anyway(principal, request.cost.units(), |_| true)
         })
     }
 
-    /// See [`take_anyway`]; `terms` says for a caller whether at all, and which of its limits may lack units.
-    fn take_anyway<L: Fn(&PrincipalLimit) -> bool>(
+    /// As [`take_anyway`], and meters it; whether it was taken.
+    fn count_anyway(
+        &self,
+        principal: &Principal,
+        units: Units,
+        may_lack: impl Fn(&PrincipalLimit) -> bool,
+    ) -> bool {
+        let meter = |unleased| {
+            self.reservations
+                .extra
+                .add(principal.who(), units, unleased)
+        };
+        take_anyway(principal, units, may_lack).map(meter).is_ok()
+    }
+
+    /// The caller of a check, however stale the view is, if `admits` does.
+    fn decide_anyway(
         &self,
         now: Mono,
         request: &CheckRequest<'_>,
         reason: Reason,
-        terms: impl FnOnce(&Who) -> Option<L>,
+        admits: impl FnOnce(&Principal) -> bool,
     ) -> Option<Arc<Principal>> {
         let entered = self.counts.enter();
         if !self.open.load(Ordering::SeqCst) {
@@ -436,11 +470,9 @@ impl View {
                 .ok()?
         };
         let principal = purse.principal();
-        let may_lack = terms(principal.who())?;
-        let units = request.cost.units();
-        let unleased = take_anyway(principal, units, may_lack).ok()?;
-        let extra = &self.reservations.extra;
-        extra.add(principal.who(), units, unleased);
+        if !admits(principal) {
+            return None;
+        }
         entered.leave(reason);
         Some(principal.clone())
     }
@@ -506,6 +538,10 @@ impl View {
 
     pub(crate) fn set_fresh_at(&self, at: Mono) {
         self.fresh_at.fetch_max(at.0.max(1), Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_silent(&self, slot: Slot, is_silent: bool) {
+        self.silent[slot.index()].store(is_silent, Ordering::Relaxed);
     }
 
     /// Nothing proves any more that the view is current.
@@ -602,12 +638,10 @@ impl View {
 
 /// Whether a caller's limits let its checks go on while nobody can be asked.
 fn goes_on(who: &Who) -> bool {
-    // Permits say nothing of checks, which need none.
-    let mut limits = who.limits.iter();
-    limits.all(|limit| {
-        matches!(limit.allowance, Allowance::Permits(_))
-            || limit.on_unavailable != OnUnavailable::Deny
-    })
+    // Permits say nothing of checks, which need none; and where nothing says to go on, none does.
+    let says = |limit: &&PrincipalLimit| !matches!(limit.allowance, Allowance::Permits(_));
+    let mut limits = who.limits.iter().filter(says).peekable();
+    limits.peek().is_some() && limits.all(|limit| limit.on_unavailable != OnUnavailable::Deny)
 }
 
 /// A number that no other process has: its keys are drawn at random, and do not follow from their hash.

@@ -298,6 +298,11 @@ fn standing(page: &mut Page, status: &Status) {
             "Issuers that edge.nodes does not name: accounts of their slots get no units here.",
             as_u64(status.strangers.len()),
         ),
+        (
+            "slots_silent",
+            "Slots whose issuer does not answer: their checks go by on_unavailable.",
+            as_u64(status.silent_slots),
+        ),
     ] {
         page.gauge(&format!("tollgate_edge_{name}"), help, value);
     }

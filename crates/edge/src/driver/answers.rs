@@ -78,6 +78,7 @@ impl Driver {
                 self.ledger_clock.hear(Received(now), time);
                 self.tell_ledger_time(now);
                 self.hear(from.0, revision);
+                self.note_answer(from.0, confirmed_age_ms);
                 if sent_mark <= now.0 {
                     let marks = Marks {
                         sent: Mono(sent_mark),
@@ -96,6 +97,7 @@ impl Driver {
                 self.lessee.handle_routes(now, &routes);
                 self.rates.sharer.handle_routes(now, index, &routes);
                 self.look_for_strangers();
+                self.tell_silence();
             }
             NodeMessage::Standing(standing) => {
                 let sharer = &mut self.rates.sharer;

@@ -4,8 +4,7 @@
 //! lack ([`Ask`]), what nodes say ([`Event`]), time. Out: messages to nodes, entries to the journal, wakes.
 //! Decides nothing about units: `core::lessee` does. Parts: `answers` (what nodes say), `session` (who this
 //! edge is to the ledger), `reports` (use), `closing` (the end); `resolve`, `wait`, `known`, `freshness`,
-//! `rates`,
-//! `nodes` and `writer` each own one table; `windows` moves callers from one window to the next, `subjects` tells apart
+//! `rates`, `silence`, `nodes` and `writer` each own one table; `windows` moves callers from one window to the next, `subjects` tells apart
 //! those within one credential.
 
 mod answers;
@@ -20,6 +19,7 @@ mod reports;
 mod resolve;
 mod resting;
 mod session;
+mod silence;
 mod subjects;
 #[cfg(test)]
 mod unsupplied;
@@ -49,6 +49,7 @@ use reports::{Reports, ms};
 use resolve::{Asker, Resolves};
 use resting::Resting;
 use session::Session;
+use silence::Silence;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -154,6 +155,7 @@ pub(crate) struct Driver {
     known: Known,
     resting: Resting,
     freshness: Freshness,
+    silence: Silence,
     ledger_clock: LedgerClock,
     /// Denied credentials in the view, oldest first.
     denials: VecDeque<Hash>,
@@ -203,6 +205,7 @@ impl Driver {
             known: Known::default(),
             resting: Resting::default(),
             freshness: Freshness::default(),
+            silence: Silence::default(),
             ledger_clock: LedgerClock::default(),
             denials: VecDeque::new(),
             traffic: TrafficCounts::default(),
@@ -225,6 +228,7 @@ impl Driver {
             session: SessionState::Opening,
             nodes: Nodes::new(&config.nodes).status(),
             strangers: BTreeMap::new(),
+            silent_slots: 0,
             revision: Freshness::default().acted(),
             stale_ms: None,
             ready: false,
@@ -439,8 +443,8 @@ impl Driver {
     /// closed by none, and would outlive its caller, of whom there are as many as checks make up. Who waits is looked
     /// after again.
     fn need(&mut self, now: Mono, account: &AccountId, need: Units) {
-        let owner = self.lessee.route(account.slot()).and_then(|r| r.owner);
-        let is_there = owner.is_some_and(|(node, _)| self.nodes.boot(node).is_some());
+        let owner = self.issuer(account.slot());
+        let is_there = owner.is_some_and(|node| self.nodes.boot(node).is_some());
         if is_there || !account.names_a_caller() {
             self.lessee.handle_want(now, account, need);
         }
@@ -588,6 +592,7 @@ impl Driver {
             return;
         };
         self.kept_alive_at = now;
+        self.note_round();
         for node in self.nodes.connected().collect::<Vec<_>>() {
             self.keep_alive_at(node, boot);
         }
@@ -643,6 +648,7 @@ impl Driver {
             session: self.session.state(),
             nodes: self.nodes.status(),
             strangers: self.nodes.strangers().clone(),
+            silent_slots: self.silence.slots,
             revision: self.freshness.acted(),
             stale_ms: self.view.stale_ms(now),
             ready: self.view.is_ready(now),

@@ -211,7 +211,7 @@ mod tests {
                 panic!("{user} stands apart already")
             };
             driver.tell_apart(alone, hash, (of, subject::named(&request)), 0, None);
-            admitted += u64::from(driver.view.go_on(alone, &request).is_some());
+            admitted += u64::from(driver.view.go_on(alone, &request, Mode::Take).is_some());
             if number % 100 == 0 {
                 // A second later.
                 later = later.plus_ms(1000);
@@ -251,7 +251,7 @@ mod tests {
         let hash = driver.view.to_tell_apart(alone, &request).unwrap();
         driver.tell_apart(alone, hash, (of, subject::named(&request)), 0, None);
         assert!(
-            driver.view.go_on(alone, &request).is_some(),
+            driver.view.go_on(alone, &request, Mode::Take).is_some(),
             "there is room again"
         );
     }

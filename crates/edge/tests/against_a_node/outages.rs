@@ -1,11 +1,13 @@
 //! What an edge does while no node answers, as its callers' limits say.
 
+use crate::rates::rate;
+use crate::reservations::permits;
 use crate::world::{DEADLINE, World, allow, limit, ready, until};
 use std::time::Duration;
 use tollgate_core::account::Per;
 use tollgate_core::catalog::{Limit, OnUnavailable};
 use tollgate_core::ids::{NodeId, Slot};
-use tollgate_edge::{CheckRequest, Edge, EdgeConfig, Reason};
+use tollgate_edge::{CheckRequest, Cost, Edge, EdgeConfig, Reason};
 
 const QUOTA: u64 = 10_000;
 
@@ -54,6 +56,9 @@ async fn limits_say_whether_checks_go_on_and_all_that_passes_is_billed() {
     world.state().mute(NodeId(1));
     until("nobody is there", || !edge.status().ready).await;
     let held = edge.status().held;
+    let peek = async |key| edge.peek(&CheckRequest::new(key)).await.reason();
+    assert_eq!(peek(&keys[0]).await, Reason::Unavailable);
+    assert_eq!(peek(&keys[1]).await, Reason::Emergency);
     assert_eq!(
         press(&edge, &keys[0], 1).await,
         (0, Some(Reason::Unavailable))
@@ -65,6 +70,8 @@ async fn limits_say_whether_checks_go_on_and_all_that_passes_is_billed() {
         "{in_emergency} of {held}"
     );
     assert_eq!(press(&edge, &keys[2], 2 * QUOTA).await, (2 * QUOTA, None));
+    assert_eq!(peek(&keys[1]).await, Reason::Unavailable);
+    assert_eq!(peek(&keys[2]).await, Reason::Emergency);
     let stranger = world.state().add_key("allow");
     assert_eq!(
         press(&edge, &stranger, 1).await,
@@ -153,4 +160,73 @@ async fn an_issuer_that_the_edge_has_no_address_for_is_in_its_status_while_it_is
     .await;
     world.state().spread(&[NodeId(1)]);
     until("it issues nothing any more", || strangers().is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plan_of_permits_alone_does_not_say_to_go_on() {
+    let world = World::with_nodes(1);
+    let key = world.state().add_customer("acme", &[permits(1)]);
+    let config = EdgeConfig {
+        max_stale: Duration::from_secs(2),
+        ..world.config("e")
+    };
+    let edge = ready(config).await;
+    allow(&edge, &key, 1).await;
+    world.state().mute(NodeId(1));
+    until("nobody is there", || !edge.status().ready).await;
+    assert_eq!(
+        edge.check(&CheckRequest::new(&key)).reason(),
+        Reason::Unavailable
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn checks_go_on_without_waiting_while_their_issuer_alone_is_silent() {
+    let world = World::with_nodes(2);
+    world.state().spread(&[NodeId(1)]);
+    let paced = Limit {
+        on_unavailable: OnUnavailable::Allow,
+        ..rate(QUOTA, QUOTA)
+    };
+    let limits = [
+        ("denied", stating(OnUnavailable::Deny)),
+        ("counted", stating(OnUnavailable::Allow)),
+        ("paced", paced),
+    ];
+    let keys = limits.map(|(customer, limit)| world.state().add_customer(customer, &[limit]));
+    let edge = world.edge("e").await;
+    for key in &keys {
+        until("it is known", || {
+            edge.check(&CheckRequest::new(key)).is_allowed()
+        })
+        .await;
+    }
+    world.state().mute(NodeId(1));
+    // More than an edge ever holds.
+    let all = Cost::new(QUOTA).unwrap();
+    let [denied, counted, paced] = keys
+        .each_ref()
+        .map(|key| CheckRequest::new(key).with_cost(all));
+    for request in [counted, paced] {
+        until("it goes on", || {
+            edge.check(&request).reason() == Reason::Emergency
+        })
+        .await;
+        tokio::select! {
+            biased;
+            decision = edge.check_or_wait(&request) => assert_eq!(decision.reason(), Reason::Emergency),
+            () = std::future::ready(()) => panic!("it waits"),
+        }
+    }
+    until("it says so", || {
+        edge.status().silent_slots == Slot::all().count()
+    })
+    .await;
+    assert!(edge.status().ready, "the other node confirms the view");
+    assert_eq!(edge.check(&denied).reason(), Reason::Unavailable);
+    world.state().hear(NodeId(1));
+    until("the quota holds again", || {
+        edge.check(&counted).reason() == Reason::QuotaExceeded
+    })
+    .await;
 }

@@ -1,0 +1,65 @@
+//! [`Silence`]: which issuers do not answer, so that checks whose limits say to go on (`on_unavailable`) do not wait for them.
+//!
+//! Counts rounds of keepalives, not time: a driver that a flood holds up sends none, and takes nobody for silent. Refuses to
+//! decide a check: `View::go_on` does.
+
+use super::Driver;
+use super::reports::ms;
+use super::wait::ANSWERS_MS;
+use std::collections::BTreeMap;
+use tollgate_core::ids::{NodeId, Slot};
+
+/// See the module's text.
+#[derive(Default)]
+pub(super) struct Silence {
+    /// For each node that issues slots, the rounds begun since it last answered under a confirmation.
+    rounds: BTreeMap<NodeId, u64>,
+    /// Slots whose issuers are silent.
+    pub(super) slots: usize,
+}
+
+impl Driver {
+    /// A round of keepalives begins, to whoever is connected.
+    pub(super) fn note_round(&mut self) {
+        let before = |node| self.silence.rounds.get(&node).copied().unwrap_or(0);
+        let issuers = Slot::all().filter_map(|slot| self.issuer(slot));
+        self.silence.rounds = issuers.map(|node| (node, before(node) + 1)).collect();
+        self.tell_silence();
+    }
+
+    /// A node answered a keepalive. One that no majority confirms can acquire and divide nothing: that is as good as silence.
+    pub(super) fn note_answer(&mut self, node: NodeId, confirmed_age_ms: Option<u64>) {
+        if confirmed_age_ms.is_some_and(|age_ms| age_ms < ANSWERS_MS) {
+            self.silence.rounds.remove(&node);
+            self.tell_silence();
+        }
+    }
+
+    /// Tells the view, once rounds or routes have changed.
+    pub(super) fn tell_silence(&mut self) {
+        // The last round has only begun.
+        let rounds_max = ANSWERS_MS.div_ceil(ms(self.config.keepalive));
+        let mut slots = 0;
+        for slot in Slot::all() {
+            let rounds = self
+                .issuer(slot)
+                .and_then(|node| self.silence.rounds.get(&node));
+            let is_silent = rounds.is_some_and(|rounds| *rounds > rounds_max);
+            self.view.set_silent(slot, is_silent);
+            slots += usize::from(is_silent);
+        }
+        match (std::mem::replace(&mut self.silence.slots, slots), slots) {
+            (0, 1..) => tracing::warn!(
+                slots,
+                "issuers are silent: checks of their slots go by `on_unavailable`"
+            ),
+            (1.., 0) => tracing::info!("all issuers answer again"),
+            _ => {}
+        }
+    }
+
+    /// The node that owns a slot.
+    pub(super) fn issuer(&self, slot: Slot) -> Option<NodeId> {
+        Some(self.lessee.route(slot)?.owner?.0)
+    }
+}
