@@ -70,6 +70,12 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
         self.value_at(place)
     }
 
+    /// The memo of the record under a key.
+    pub fn memo(&self, key: &K) -> Option<&M> {
+        let entry = self.entries.get(*self.places.get(key)?)?;
+        entry.as_ref().map(|entry| &entry.memo)
+    }
+
     fn value_at(&self, place: usize) -> Option<&V> {
         let entry = self.entries.get(place).and_then(Option::as_ref);
         debug_assert!(entry.is_some(), "an index names a record");

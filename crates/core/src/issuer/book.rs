@@ -494,6 +494,24 @@ impl Book {
         self.rows.len().saturating_add(left)
     }
 
+    /// Boots that have no row any more, and of which something is kept.
+    pub(super) fn former_boots(&self) -> impl Iterator<Item = &Boot> {
+        self.carried_by.keys().chain(self.closed.keys())
+    }
+
+    /// Whether it waits for the ledger or for edges, or an edge for it.
+    pub(super) fn is_busy(&self) -> bool {
+        self.asked.is_some()
+            || self.unreturned() > 0
+            || self.recall.open.is_some()
+            || self.waiting().next().is_some()
+    }
+
+    /// Whether nothing is to be done for it until an edge speaks, a boot is fenced or its window is over.
+    pub(super) fn is_unused(&self) -> bool {
+        self.rows.is_empty() && self.available == 0 && !self.is_busy()
+    }
+
     /// Boots that never speak again repeat nothing. What they were granted may be carried by the next boot of
     /// the same process, so it counts as out before.
     pub(super) fn forget_boots(&mut self, gone: impl Fn(&Boot) -> bool) {

@@ -69,8 +69,7 @@ impl Issuer {
             };
             let slot_book = &mut deposed.slot_book;
             let watermark = slot_book.watermarks.entry(boot).or_default();
-            let book = slot_book.accounts.entry(line.account.clone());
-            let book = book.or_insert_with(|| Book::new(row.out));
+            let book = slot_book.accounts.open(&line.account, row.out);
             book.take_line(now, boot, line, watermark);
             self.bring_back(now, ledger, slot, &line.account);
         }
@@ -150,7 +149,8 @@ impl Issuer {
 
     /// What the ledger has not taken back of it stays out.
     fn give_up(&mut self, deposed: &Deposed) {
-        let left = deposed.slot_book.accounts.values().map(Book::unreturned);
+        let books = deposed.slot_book.accounts.in_use();
+        let left = books.values().map(Book::unreturned);
         self.counts.stranded = left.fold(self.counts.stranded, Units::saturating_add);
     }
 }

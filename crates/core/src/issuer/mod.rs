@@ -7,6 +7,7 @@
 //! recalls and returns. `book` keeps the invariant I2, `serve` decides what an account needs next.
 
 mod book;
+mod books;
 mod deposed;
 mod holdings;
 mod news;
@@ -28,8 +29,10 @@ use crate::message::{
 };
 use crate::time::Mono;
 use book::{Book, Opening};
+use books::Books;
 use deposed::Deposed;
 use news::News;
+use serve::Rounds;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
@@ -89,7 +92,7 @@ pub struct Counts {
 
 struct SlotBook {
     epoch: Epoch,
-    accounts: BTreeMap<AccountId, Book>,
+    accounts: Books,
     /// Highest `lease_no` of each boot whose row was dropped.
     watermarks: BTreeMap<Boot, LeaseNo>,
 }
@@ -123,8 +126,7 @@ pub struct Issuer {
     deposed: BTreeMap<Slot, Deposed>,
     /// When ledger time was last asked for.
     tick_asked_at: Option<Mono>,
-    /// The last account looked after.
-    care_from: Option<(Slot, AccountId)>,
+    rounds: Rounds,
     /// The slot whose numbers of edges are looked at next.
     numbers_from: Option<Slot>,
     counts: Counts,
@@ -153,7 +155,7 @@ impl Issuer {
             releasing: BTreeMap::new(),
             deposed: BTreeMap::new(),
             tick_asked_at: None,
-            care_from: None,
+            rounds: Rounds::default(),
             numbers_from: None,
             counts: Counts::default(),
         }
@@ -168,7 +170,10 @@ impl Issuer {
     /// Units in the pools of this boot, over all accounts.
     #[must_use]
     pub fn pooled(&self) -> Units {
-        let books = self.slots.values().flat_map(|slot| slot.accounts.values());
+        let books = self
+            .slots
+            .values()
+            .flat_map(|slot| slot.accounts.in_use().values());
         books
             .map(|book| book.available)
             .fold(0, Units::saturating_add)
@@ -379,7 +384,7 @@ impl Issuer {
     pub fn handle_timeout(&mut self, now: Mono, ledger: &Ledger) {
         self.take_back_released(now);
         self.handle_applied(now, ledger);
-        for account in self.next_to_care_for() {
+        for account in self.next_to_care_for(ledger) {
             self.care(now, ledger, &account);
         }
         self.forget_numbers(ledger);
@@ -472,7 +477,7 @@ impl Issuer {
             let book = self.slots.entry(route.slot);
             book.or_insert_with(|| SlotBook {
                 epoch: route.epoch,
-                accounts: BTreeMap::new(),
+                accounts: Books::default(),
                 watermarks: BTreeMap::new(),
             });
         }
@@ -565,7 +570,7 @@ impl Issuer {
         let row = ledger.account(&line.account);
         // What is out of a window that is over lapses: nothing is to be taken back.
         let may_return = window == WindowState::Open && row.is_some_and(|row| row.out > 0);
-        if limit.is_none() && !may_return && !slot_book.accounts.contains_key(&line.account) {
+        if limit.is_none() && !may_return && slot_book.accounts.get(&line.account).is_none() {
             // Where nothing is to be had and nothing can come back, no book is made: what a hostile edge can fill is bounded
             // by the catalog and, for users, by the rows that the ledger has for them (`ledger::crowd`). There is no row to
             // drop either, so who ends its opening has ended it; told anything else, it would say so again for ever.
@@ -576,9 +581,10 @@ impl Issuer {
             }));
         }
         let watermark = slot_book.watermarks.entry(boot).or_default();
-        let book = slot_book.accounts.entry(line.account.clone());
         // The replica that told this epoch has every unit that former ones let out.
-        let book = book.or_insert_with(|| Book::new(row.map_or(0, |row| row.out)));
+        let book = slot_book
+            .accounts
+            .open(&line.account, row.map_or(0, |row| row.out));
         let ended = |granted_total, surrendered_total| AnswerLine {
             granted_total,
             surrendered_total,

@@ -47,7 +47,9 @@ impl Issuer {
     pub fn released(&self) -> impl Iterator<Item = Slot> {
         let is_empty = |slot: &Slot| {
             let book = self.slots.get(slot);
-            let mut books = book.into_iter().flat_map(|book| book.accounts.values());
+            let mut books = book
+                .into_iter()
+                .flat_map(|book| book.accounts.in_use().values());
             books.all(|book| book.available == 0 && book.unreturned() == 0)
         };
         self.releasing.keys().copied().filter(is_empty)

@@ -4,14 +4,15 @@
 //! [`Issuer::care`] runs by time. The book keeps the invariant whatever is decided here.
 
 use super::book::{Book, Row};
-use super::{CONNECTING_MS, Issuer, Output};
+use super::books::{Books, ByAccount};
+use super::{CONNECTING_MS, Issuer, Output, SlotBook};
 use crate::account::AccountId;
 use crate::ids::{Boot, Slot, Units};
 use crate::ledger::windows::WindowState;
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::message::{AnswerLine, LeaseState, Recall};
 use crate::time::Mono;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 /// Below this limit nothing is acquired ahead: only what is leased at once.
@@ -31,9 +32,20 @@ const POOL_IDLE_MS: u64 = 10_000;
 const RETURN_EVERY_MS: u64 = 1000;
 /// A row whose edge is neither connected nor heard of for this long is dropped.
 const ROW_SILENT_MS: u64 = 600_000;
-/// What one [`Issuer::handle_timeout`] looks at beyond accounts that are busy: so many accounts, each counted once for
+/// What one [`Issuer::handle_timeout`] looks at beyond accounts that are busy: so many accounts in use, each counted once for
 /// everything it keeps of an edge, and so many numbers of edges. The last account and the last slot may exceed it.
 const CARE_SLICE: usize = 512;
+/// The same of books at rest, unless the last look found work among them: windows end for many at once.
+const REST_SLICE: usize = 32;
+
+/// How far the rounds over all books have come: the last account looked at of each.
+#[derive(Default)]
+pub(super) struct Rounds {
+    in_use: Option<(Slot, AccountId)>,
+    at_rest: Option<(Slot, AccountId)>,
+    /// See [`REST_SLICE`].
+    found_at_rest: bool,
+}
 
 /// Whether an answer ends a wait without units.
 pub(super) fn is_refusal(state: LeaseState) -> bool {
@@ -123,13 +135,11 @@ impl Issuer {
 
     /// Busy accounts are looked at whenever the replica or the time moved.
     fn note_busy(&mut self, slot: Slot, account: &AccountId) {
-        let busy = self.book_of(slot, account).is_some_and(|book| {
-            book.asked.is_some()
-                || book.unreturned() > 0
-                || book.recall.open.is_some()
-                || book.waiting().next().is_some()
-        });
-        if busy {
+        let book = self
+            .slots
+            .get(&slot)
+            .and_then(|of| of.accounts.get(account));
+        if book.is_some_and(Book::is_busy) {
             self.busy.insert(account.clone());
         } else {
             self.busy.remove(account);
@@ -330,28 +340,39 @@ impl Issuer {
     }
 
     /// The next slice of accounts to look after, round and round.
-    pub(super) fn next_to_care_for(&mut self) -> Vec<AccountId> {
-        let (first, mut after) = match self.care_from.take() {
-            Some((slot, account)) => (Bound::Included(slot), Some(account)),
-            None => (Bound::Unbounded, None),
+    pub(super) fn next_to_care_for(&mut self, ledger: &Ledger) -> Vec<AccountId> {
+        let Rounds {
+            in_use,
+            at_rest,
+            found_at_rest,
+        } = &mut self.rounds;
+        let mut next = Vec::new();
+        let slice = if *found_at_rest {
+            CARE_SLICE
+        } else {
+            REST_SLICE
         };
-        let (mut next, mut looked_at) = (Vec::new(), 0_usize);
-        for (slot, slot_book) in self.slots.range((first, Bound::Unbounded)) {
-            let from = after.take().map_or(Bound::Unbounded, Bound::Excluded);
-            for (account, book) in slot_book.accounts.range((from, Bound::Unbounded)) {
-                next.push(account.clone());
-                looked_at = looked_at.saturating_add(book.kept_of_boots().max(1));
-                if looked_at >= CARE_SLICE {
-                    self.care_from = Some((*slot, account.clone()));
-                    return next;
+        let fenced = |boot: &Boot| ledger.edge_boot(*boot) == EdgeBoot::Fenced;
+        visit_slice(
+            &self.slots,
+            Books::at_rest,
+            at_rest,
+            slice,
+            |account, book| {
+                let is_over = ledger.window_state(account) == WindowState::Over;
+                if is_over || book.former_boots().any(fenced) {
+                    next.push(account.clone());
                 }
-            }
-        }
+            },
+        );
+        *found_at_rest = !next.is_empty();
+        let take = |account: &AccountId, _: &Book| next.push(account.clone());
+        visit_slice(&self.slots, Books::in_use, in_use, CARE_SLICE, take);
         next
     }
 
     /// Looks after an account: forgets it once its window is over, drops rows of fenced and of long silent edges,
-    /// returns an idle pool.
+    /// returns an idle pool, lays its book to rest.
     pub(super) fn care(&mut self, now: Mono, ledger: &Ledger, account: &AccountId) {
         let slot = account.slot();
         let connected = &self.connected;
@@ -397,6 +418,8 @@ impl Issuer {
         book.forget_boots(fenced);
         if has_idle_pool(now, ledger, account, book) {
             self.idle_pools.insert(account.clone());
+        } else if book.is_unused() {
+            slot_book.accounts.lay_to_rest(account);
         }
         self.note_busy(slot, account);
     }
@@ -437,6 +460,32 @@ impl Issuer {
                 book.return_pool(now);
                 self.propose(slot, &account);
                 self.note_busy(slot, &account);
+            }
+        }
+    }
+}
+
+/// Visits the next `slice` of one `part` of all slots' books, after the `last` one visited; `None` begins a round.
+fn visit_slice(
+    slots: &BTreeMap<Slot, SlotBook>,
+    part: impl Fn(&Books) -> &ByAccount,
+    last: &mut Option<(Slot, AccountId)>,
+    slice: usize,
+    mut visit: impl FnMut(&AccountId, &Book),
+) {
+    let (first, mut after) = match last.take() {
+        Some((slot, account)) => (Bound::Included(slot), Some(account)),
+        None => (Bound::Unbounded, None),
+    };
+    let mut looked_at = 0_usize;
+    for (slot, slot_book) in slots.range((first, Bound::Unbounded)) {
+        let from = after.take().map_or(Bound::Unbounded, Bound::Excluded);
+        for (account, book) in part(&slot_book.accounts).range((from, Bound::Unbounded)) {
+            visit(account, book);
+            looked_at = looked_at.saturating_add(book.kept_of_boots().max(1));
+            if looked_at >= slice {
+                *last = Some((*slot, account.clone()));
+                return;
             }
         }
     }

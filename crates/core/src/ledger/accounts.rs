@@ -158,7 +158,7 @@ pub(crate) struct LimitMemo(Option<(u64, Option<Units>)>);
 
 impl LimitMemo {
     /// [`Catalog::limit`], looked up only when the catalog has changed since.
-    fn limit(&mut self, catalog: &Catalog, account: &AccountId) -> Option<Units> {
+    pub(super) fn limit(&mut self, catalog: &Catalog, account: &AccountId) -> Option<Units> {
         let now = catalog.generation();
         match self.0 {
             Some((generation, limit)) if generation == now => {

@@ -282,7 +282,9 @@ impl Ledger {
     #[must_use]
     pub fn limit(&self, account: &AccountId) -> Option<Units> {
         let is_open = self.window_state(account) == WindowState::Open;
-        let limit = self.catalog.limit(account).filter(|_| is_open);
+        // An account in use has positions, which keep its memo current.
+        let mut memo = self.accounts.memo(account).copied().unwrap_or_default();
+        let limit = memo.limit(&self.catalog, account).filter(|_| is_open);
         limit.filter(|_| self.has_room_for(account))
     }
 

@@ -177,11 +177,14 @@ impl Ledger {
             meter: line.meter.clone(),
             key: Some(line.key.clone()),
         };
-        let full = self.usage.in_hour(&key.license, key.hour) >= USAGE_KEYS_PER_HOUR_MAX;
-        if full && self.usage.get(&key).is_none() {
+        let mut before = self.usage.get(&key);
+        // Only for a new record: counting searches among all licences of the hour.
+        if before.is_none() && self.usage.in_hour(&key.license, key.hour) >= USAGE_KEYS_PER_HOUR_MAX
+        {
             key.key = None;
+            before = self.usage.get(&key);
         }
-        match self.usage.get(&key).unwrap_or(0).checked_add(line.units) {
+        match before.unwrap_or(0).checked_add(line.units) {
             Some(units) => self.usage.put(key, units),
             None => self.suspend(session, line.license.as_str(), line.units),
         }

@@ -250,3 +250,33 @@ fn upkeep_costs_what_is_kept_and_not_edges_times_accounts() {
     // Of each edge: what it carries, its last word, and the slot's number.
     assert_eq!(issuer.counts().looked_at, 3 * MANY as u64);
 }
+
+#[test]
+fn accounts_that_nobody_uses_do_not_hold_up_the_return_of_a_pool() {
+    let (mut ledger, mut lines) = licensed(20 * MANY);
+    let used = lines.split_off(lines.len() - 1);
+    let mut issuer = Issuer::new(NodeId(1), Boot(1));
+    for mut line in lines {
+        (line.want_total, line.need_total, line.closing) = (0, 0, true);
+        issuer.handle_lease(Mono(1000), &ledger, &lease(2, 2, vec![line]));
+    }
+    let mut used = lease(3, 2, used);
+    issuer.handle_lease(Mono(1000), &ledger, &used);
+    let commands = positions(&mut issuer).into_iter().map(Command::Position);
+    let (time, commands) = (ledger.time(), commands.collect());
+    ledger.apply(ledger.index() + 1, &Entry { time, commands });
+    assert_eq!(issuer.accounts().count(), 20 * MANY);
+    for _ in 0..MANY {
+        issuer.handle_timeout(Mono(1001), &ledger);
+    }
+    // Again and again: once a round over all accounts may just be there.
+    for unit in 1..=3 {
+        let now = Mono(unit * 60_000);
+        used.slots[0].lines[0].surrendered_total = unit;
+        issuer.handle_lease(now, &ledger, &used);
+        assert_eq!(issuer.pooled(), 1);
+        issuer.handle_timeout(now.plus_ms(10_000), &ledger);
+        assert_eq!(issuer.pooled(), 0, "it was idle for ten seconds");
+    }
+    assert_eq!(issuer.accounts().count(), 20 * MANY, "no book is forgotten");
+}
