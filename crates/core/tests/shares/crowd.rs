@@ -1,5 +1,7 @@
-//! More addresses than an issuer remembers.
+//! Many accounts at one issuer: what they cost in messages, and more addresses than it remembers.
 
+use crate::cell::PlainCell;
+use crate::clock::Chance;
 use tollgate_core::account::{AccountId, Name};
 use tollgate_core::command::{
     Assign, Command, Entry, LINES_MAX, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply,
@@ -11,6 +13,7 @@ use tollgate_core::ledger::Ledger;
 use tollgate_core::message::{Ask, Demand, SharesOutcome, SlotDemand};
 use tollgate_core::rate::Rate;
 use tollgate_core::share::Bound;
+use tollgate_core::sharer::{Output, Sharer};
 use tollgate_core::time::{LedgerTime, Mono, Received, Sent};
 
 const ACME: &str = "acme";
@@ -24,6 +27,8 @@ struct Pair {
     divider: Divider,
     edge: Boot,
     now: Mono,
+    /// Of every account.
+    bound: Bound,
 }
 
 fn account(customer: &str, address: u32) -> AccountId {
@@ -69,6 +74,10 @@ impl Pair {
             divider: Divider::new(node, boot),
             edge,
             now: Mono(1),
+            bound: Bound::Rate {
+                rate: Rate::per_hour(60).unwrap(),
+                burst: BURST,
+            },
         };
         // The epoch opens, and buckets fill.
         pair.wait(5 * LONG_MS);
@@ -76,8 +85,7 @@ impl Pair {
     }
 
     fn with<R>(&mut self, what: impl FnOnce(&mut Divider, Mono, &View<'_>) -> R) -> R {
-        let rate = Rate::per_hour(60).unwrap();
-        let bounds = |_: &AccountId| Some(Bound::Rate { rate, burst: BURST });
+        let bounds = |_: &AccountId| Some(self.bound);
         let view = View {
             ledger: &self.ledger,
             bounds: &bounds,
@@ -180,4 +188,63 @@ fn who_finds_room_later_has_not_a_second_burst() {
     let accounts = pair.divider.accounts();
     assert_eq!(accounts, 1, "the common one, which is not full yet");
     assert!(one(&mut pair) <= 3, "60 an hour, two minutes later");
+}
+
+/// Demands and shares of 40 s between an edge and an issuer, once so many rates of 100 a second are each used 10 times a
+/// second.
+fn messages_of(accounts: u32) -> u64 {
+    let mut pair = Pair::new();
+    let (rate, burst) = (Rate::per_hour(360_000).unwrap(), 100);
+    pair.bound = Bound::Rate { rate, burst };
+    let (route, edge) = (pair.ledger.route(Slot::of(ACME)), pair.edge);
+    let issuer = route.owner.unwrap();
+    let mut sharer = Sharer::new(edge);
+    sharer.handle_routes(pair.now, pair.ledger.routes_index(), &[route]);
+    let cells = (0..accounts).map(|at| (account(ACME, at), PlainCell::new(pair.now, true)));
+    let cells: Vec<_> = cells.collect();
+    for (account, cell) in &cells {
+        sharer.open(pair.now, account, cell.clone());
+    }
+    let (mut chance, mut messages) = (Chance::new(1), 0);
+    for ms in (0..70_000).step_by(10) {
+        pair.now = pair.now.plus_ms(10);
+        let (now, counts) = (pair.now, u64::from(ms >= 30_000));
+        if ms % 1000 == 0 {
+            let standing = pair.with(|divider, now, view| {
+                divider.handle_keepalive(Received(now), view, edge, now.0)
+            });
+            sharer.handle_standing(now, issuer, &standing.unwrap());
+        }
+        // They begin one after the other, within the 20 s after which each is spoken of again.
+        let begun = cells.iter().take(1 + cells.len() * ms / 20_000);
+        for (account, cell) in begun.filter(|_| chance.percent(10)) {
+            cell.want(1);
+            if !cell.take(now, 1) {
+                assert_eq!(counts, 0, "{account} has no share");
+                sharer.handle_lack(now, account, 1);
+            }
+        }
+        if ms % 250 == 0 {
+            sharer.observe(now);
+        }
+        while let Some(Output::Demand { demand, .. }) = sharer.poll(now) {
+            messages += counts;
+            pair.with(|divider, now, view| divider.handle_demand(now, view, &demand));
+        }
+        pair.with(|divider, now, view| divider.handle_timeout(now, view));
+        while let Some(shares) = pair.divider.poll() {
+            messages += counts;
+            sharer.handle_shares(now, issuer, &shares);
+        }
+    }
+    messages
+}
+
+#[test]
+fn figures_of_messages_stay_flat_over_many_busy_rates() {
+    for accounts in [1, 100, 3334] {
+        let per_second = messages_of(accounts) as f64 / 40.0;
+        println!("{accounts} rates in use, none used up: {per_second:.2} messages a second");
+        assert!(per_second <= 4.0);
+    }
 }
