@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tollgate_core::account::AccountId;
 use tollgate_core::command::UsageLine;
 use tollgate_core::ids::{Boot, NodeId, SessionId, Units};
-use tollgate_core::lessee::{Cell as _, Lessee, Output};
+use tollgate_core::lessee::{Cell as _, Fate, Lessee, Output};
 use tollgate_core::message::{LeaseState, Principal, Route, SlotAnswer, SlotOutcome};
 use tollgate_core::reporter::Reporter;
 use tollgate_core::time::{LedgerTime, Mono};
@@ -90,6 +90,17 @@ impl Edge {
     /// Callers whose checks wait.
     pub(super) fn waiting(&self) -> impl Iterator<Item = usize> {
         self.waiting.iter().copied()
+    }
+
+    /// Callers from this number on are idle for good: their cells go, as those do that a real edge lays to rest.
+    pub(super) fn lay_to_rest(&mut self, from: usize) {
+        self.callers.truncate(from);
+        self.by_account.retain(|_, number| *number < from);
+        self.lessee
+            .let_go(|account, _| match self.by_account.get(account) {
+                Some(_) => Fate::Kept,
+                None => Fate::LetGo,
+            });
     }
 
     /// What a caller has used here.

@@ -207,19 +207,33 @@ pub(super) fn many_edges(clock: Option<Clock>) -> [Figure; 2] {
 /// Edges that share the callers: each meets its own.
 const IDLE_EDGES: usize = 5;
 /// Callers that nobody hears of again once they were met.
-const IDLE: [usize; 2] = [10_000, 100_000];
+const IDLE: [usize; 2] = [100_000, 1_000_000];
 const ACTIVE: usize = 1000;
 const ACTIVE_PER_SECOND: u64 = 10_000;
 /// The next of them begins after so many checks: who begin together would ask for units together, for minutes.
 const ACTIVE_BEGIN_EVERY: usize = 100;
 /// First the idle ones are met in this time, then the others.
 const MEET_MS: u64 = 10_000;
-/// After this what idle callers had is handed in and back in the ledger.
-const IDLE_SETTLE_MS: u64 = 60_000;
+/// An edge lays callers to rest that were idle for so long (`crates/edge/src/driver/resting.rs`).
+const REST_MS: u64 = 60_000;
+/// So long after that what they had is back in the ledger and their books rest: two rounds of an issuer, which looks after
+/// 2,500 such accounts a second at least.
+const IDLE_SETTLE_MS: u64 = 900_000;
+/// Both clusters are measured so often, in turns: what else the machine does meets both alike.
+const IDLE_TURNS: u64 = 20;
 
 const IDLE_GROWTH_MAX: Growth = Growth(110);
 
-fn idle(idle: usize, clock: Option<Clock>) -> Traffic {
+fn at_its_edge(caller: usize) -> (usize, usize) {
+    (caller % IDLE_EDGES, caller)
+}
+
+fn active(world: &mut World) -> (usize, usize) {
+    at_its_edge(world.rng.index(ACTIVE))
+}
+
+/// A cluster that has settled with so many idle accounts beside the active ones.
+fn idle(idle: usize, clock: Option<Clock>) -> World {
     let setup = Setup {
         edges: IDLE_EDGES,
         callers: ACTIVE + idle,
@@ -229,7 +243,6 @@ fn idle(idle: usize, clock: Option<Clock>) -> Traffic {
     };
     let mut world = World::new(1, setup);
     world.clock = clock;
-    let at_its_edge = |caller| (caller % IDLE_EDGES, caller);
     let mut next = ACTIVE;
     let met = idle as u64 * 1000 / MEET_MS;
     load(&mut world, MEET_MS, met, |_| {
@@ -242,14 +255,24 @@ fn idle(idle: usize, clock: Option<Clock>) -> Traffic {
         let met = (checks / ACTIVE_BEGIN_EVERY).clamp(1, ACTIVE);
         at_its_edge(world.rng.index(met))
     });
-    settled(&mut world, IDLE_SETTLE_MS, ACTIVE_PER_SECOND, |world| {
-        at_its_edge(world.rng.index(ACTIVE))
-    })
+    load(&mut world, REST_MS - MEET_MS, ACTIVE_PER_SECOND, active);
+    for edge in &mut world.edges {
+        edge.lay_to_rest(ACTIVE);
+    }
+    load(&mut world, IDLE_SETTLE_MS, ACTIVE_PER_SECOND, active);
+    world.traffic = Traffic::default();
+    world
 }
 
 /// Whether accounts that are idle cost anything.
 pub(super) fn idle_accounts(clock: Option<Clock>) -> Figure {
-    let [few, many] = IDLE.map(|callers| idle(callers, clock));
+    let mut worlds = IDLE.map(|callers| idle(callers, clock));
+    for _ in 0..IDLE_TURNS {
+        for world in &mut worlds {
+            settled(world, 0, ACTIVE_PER_SECOND, active);
+        }
+    }
+    let [few, many] = worlds.map(|world| world.traffic);
     let busier = busier(clock, few, many);
     let work = [
         Growth::of(few, many, Traffic::messages),
@@ -264,8 +287,8 @@ pub(super) fn idle_accounts(clock: Option<Clock>) -> Figure {
              messages {messages}, lines in them {lines}, commands applied {commands}{} (each at most {IDLE_GROWTH_MAX})",
             IDLE[1],
             IDLE[0],
-            per_second(many.entries),
-            per_second(few.entries),
+            per_second(many.entries / IDLE_TURNS),
+            per_second(few.entries / IDLE_TURNS),
             in_words(busier),
         ),
         is_met: work
