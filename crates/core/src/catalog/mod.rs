@@ -614,7 +614,7 @@ impl Catalog {
         self.generation = self.generation.wrapping_add(1);
     }
 
-    /// A number that is another one whenever an account's limit may be.
+    /// A number that is another one whenever an account's limit may be, or what [`Self::knows_use`] says.
     pub(crate) fn generation(&self) -> u64 {
         self.generation
     }

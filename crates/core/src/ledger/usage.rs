@@ -9,6 +9,7 @@
 use super::Ledger;
 use super::records::{KIND_USAGE, USAGE_KEYS_PER_HOUR_MAX, UsageKey};
 use crate::account::Name;
+use crate::catalog::Catalog;
 use crate::command::UsageLine;
 use crate::ids::{SessionId, Units};
 use crate::table::Table;
@@ -40,7 +41,8 @@ type Licenses = BTreeMap<Name, usize>;
 /// See the module's text.
 #[derive(Clone, Debug)]
 pub(crate) struct Usage {
-    records: Table<UsageKey, Units>,
+    /// Each with the generation of the catalog that last knew what it counts, as its memo.
+    records: Table<UsageKey, Units, Option<u64>>,
     /// How many records each licence has in each hour.
     hours: BTreeMap<u64, Licenses>,
 }
@@ -64,6 +66,21 @@ impl Usage {
             *count = count.saturating_add(1);
         }
         self.records.put(key, units);
+    }
+
+    /// Adds a line to the record that it has already, as nearly all have: one look-up, however many customers there are.
+    /// `false`, and nothing is added, where there is none, the catalog does not know the line, or the sum is too large.
+    fn add_again(&mut self, catalog: &Catalog, key: &UsageKey, line: &UsageLine) -> bool {
+        let added = self.records.update_with_memo(key, |units, known_by| {
+            let generation = Some(catalog.generation());
+            if *known_by != generation && !catalog.knows_use(line) {
+                return None;
+            }
+            debug_assert!(catalog.knows_use(line), "{line:?}: a stale memo");
+            *known_by = generation;
+            units.checked_add(line.units).map(|sum| *units = sum)
+        });
+        added.flatten().is_some()
     }
 
     fn remove(&mut self, key: &UsageKey) -> Option<Units> {
@@ -166,10 +183,6 @@ pub struct Folding {
 
 impl Ledger {
     pub(crate) fn count_usage(&mut self, session: SessionId, line: &UsageLine) {
-        if !self.catalog.knows_use(line) {
-            let name = format!("{}/{}/{}", line.license, line.key, line.meter);
-            return self.suspend(session, &name, line.units);
-        }
         let mut key = UsageKey {
             license: line.license.clone(),
             hour: self.meta.time.hour(),
@@ -177,14 +190,18 @@ impl Ledger {
             meter: line.meter.clone(),
             key: Some(line.key.clone()),
         };
-        let mut before = self.usage.get(&key);
-        // Only for a new record: counting searches among all licences of the hour.
-        if before.is_none() && self.usage.in_hour(&key.license, key.hour) >= USAGE_KEYS_PER_HOUR_MAX
-        {
-            key.key = None;
-            before = self.usage.get(&key);
+        if self.usage.add_again(&self.catalog, &key, line) {
+            return;
         }
-        match before.unwrap_or(0).checked_add(line.units) {
+        if !self.catalog.knows_use(line) {
+            let name = format!("{}/{}/{}", line.license, line.key, line.meter);
+            return self.suspend(session, &name, line.units);
+        }
+        let full = self.usage.in_hour(&key.license, key.hour) >= USAGE_KEYS_PER_HOUR_MAX;
+        if full && self.usage.get(&key).is_none() {
+            key.key = None;
+        }
+        match self.usage.get(&key).unwrap_or(0).checked_add(line.units) {
             Some(units) => self.usage.put(key, units),
             None => self.suspend(session, line.license.as_str(), line.units),
         }

@@ -281,10 +281,14 @@ pub(super) fn idle_accounts(clock: Option<Clock>) -> Figure {
         Growth::of(few, many, |traffic| traffic.commands),
     ];
     let [messages, lines, entries, commands] = work;
+    let times = clock.map_or_else(String::new, |_| {
+        let [few, many] = [few, many].map(|traffic| traffic.busy_ns / (IDLE_TURNS * MEASURED_MS));
+        format!("; {many} µs a second against {few}")
+    });
     Figure {
         text: format!(
             "{ACTIVE} busy accounts at {IDLE_EDGES} edges, beside them {} idle ones against {}: {} log entries/s against {}, {entries}; \
-             messages {messages}, lines in them {lines}, commands applied {commands}{} (each at most {IDLE_GROWTH_MAX})",
+             messages {messages}, lines in them {lines}, commands applied {commands}{} (each at most {IDLE_GROWTH_MAX}){times}",
             IDLE[1],
             IDLE[0],
             per_second(many.entries / IDLE_TURNS),
