@@ -109,14 +109,17 @@ impl<V> FlatMap<V> {
         found.inspect(|(at, _)| self.set_tag(*at, GONE)).is_some()
     }
 
-    /// A copy without what is gone, with room for half as much again and one more. Driver only.
+    /// A copy without what is gone, with room for so many insertions, those of the copy included. Driver only.
+    ///
+    /// # Panics
+    /// As [`insert`](Self::insert).
     #[must_use]
-    pub fn compacted(&self) -> Self
+    pub fn compacted(&self, insertions: usize) -> Self
     where
         V: Clone,
     {
         let live = (0..self.lines.len()).filter(|at| self.tag(*at) > GONE);
-        let copy = Self::with_room(live.clone().count() * 3 / 2 + 1);
+        let copy = Self::with_room(insertions);
         for (key, value) in live.filter_map(|at| self.lines[at].0.get()) {
             copy.insert(*key, value.clone());
         }

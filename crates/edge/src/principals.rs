@@ -124,8 +124,16 @@ impl<V: Clone> Principals<V> {
     }
 
     fn compact(&self, upkeep: &mut Upkeep<V>, at: usize) {
-        let copy = Arc::new(self.shards[at].load().compacted());
-        upkeep.retired.push(self.shards[at].swap(copy));
+        let Fill { live, gone } = upkeep.fills[at];
+        let shard = self.shards[at].load_full();
+        // Half as much again pays for the next copy; but only one that is full grows.
+        let mut room = live + live / 2 + 1;
+        if live + gone < shard.room() {
+            room = room.min(shard.room());
+        }
+        let copy = Arc::new(shard.compacted(room));
+        self.shards[at].store(copy);
+        upkeep.retired.push(shard);
         upkeep.fills[at].gone = 0;
         upkeep.free_unread();
     }
@@ -137,7 +145,7 @@ impl<V: Clone> Principals<V> {
 
 impl<V> Upkeep<V> {
     fn free_unread(&mut self) {
-        // A swap gives each check that still reads the former shard a count of its own.
+        // Replacing it gives each check that still reads the former shard a count of its own.
         self.retired.retain(|shard| Arc::strong_count(shard) > 1);
     }
 }
