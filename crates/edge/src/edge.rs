@@ -457,6 +457,11 @@ impl Edge {
                     tracing::debug!(?waited, %lacking, "a check was not served in time");
                     break;
                 }
+                Some(_) if goes_on && self.is_in_vain(request, &decision.outcome) => {
+                    if let Some(decision) = self.go_on(request, mode) {
+                        return (decision, None);
+                    }
+                }
                 Some(_) => {}
             }
         }
@@ -472,7 +477,8 @@ impl Edge {
 
     /// Whether a check has no answer of its own, and whom it would ask is silent.
     fn is_in_vain(&self, request: &CheckRequest<'_>, outcome: &Outcome) -> bool {
-        outcome.reason == Reason::Unavailable && self.view.is_silent(request.credential)
+        outcome.reason == Reason::Unavailable
+            && credential::slot(request.credential).is_some_and(|slot| self.view.is_silent(slot))
     }
 
     /// The decision of the caller's limits for when nobody can be asked.

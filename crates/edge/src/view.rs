@@ -210,7 +210,8 @@ impl View {
             Err(Short::Units(limit)) => {
                 purse.principal().note_use();
                 let time = self.ledger_time(now);
-                match remembered((now, time), purse.principal(), (limit, cost), mode) {
+                let only_looks = mode == Mode::Peek && !self.goes_on_alone(purse.principal().who());
+                match remembered((now, time), purse.principal(), (limit, cost), only_looks) {
                     Some((limit, retry)) => {
                         let reason = Reason::QuotaExceeded;
                         let answer = self.final_answer(Some(stale_ms), reason, retry).by(limit);
@@ -401,10 +402,15 @@ impl View {
         })
     }
 
-    /// Whether the issuer of a credential's slot has not answered for a while: see `driver/silence.rs`.
-    pub(crate) fn is_silent(&self, presented: &str) -> bool {
-        let slot = credential::slot(presented);
-        slot.is_some_and(|slot| self.silent[slot.index()].load(Ordering::Relaxed))
+    /// Whether the issuer of a slot has not answered for a while: see `driver/silence.rs`.
+    pub(crate) fn is_silent(&self, slot: Slot) -> bool {
+        self.silent[slot.index()].load(Ordering::Relaxed)
+    }
+
+    /// Whether a caller's checks go on without its issuer, which is silent.
+    #[cold]
+    pub(crate) fn goes_on_alone(&self, who: &Who) -> bool {
+        goes_on(who) && self.is_silent(Slot::of(who.customer.as_str()))
     }
 
     /// Where whom a check names is to stand before [`View::go_on`] can decide; `None` where that would not help.
@@ -438,11 +444,8 @@ impl View {
         units: Units,
         may_lack: impl Fn(&PrincipalLimit) -> bool,
     ) -> bool {
-        let meter = |unleased| {
-            self.reservations
-                .extra
-                .add(principal.who(), units, unleased)
-        };
+        let extra = &self.reservations.extra;
+        let meter = |unleased| extra.add(principal.who(), units, unleased);
         take_anyway(principal, units, may_lack).map(meter).is_ok()
     }
 
@@ -668,7 +671,7 @@ fn remembered(
     (now, time): (Mono, LedgerTime),
     principal: &Principal,
     (limit, cost): (usize, Units),
-    mode: Mode,
+    only_looks: bool,
 ) -> Option<(usize, Option<u64>)> {
     use crate::cell::Refused;
     let refusal = |(limit, cell): (&PrincipalLimit, &LimitCell)| {
@@ -687,7 +690,7 @@ fn remembered(
     };
     let Some(first) = principal.cells().nth(limit).and_then(refusal) else {
         // A look asks for nothing: by the last word there is too little.
-        return (mode == Mode::Peek).then_some((limit, Some(UNAVAILABLE_RETRY_MS)));
+        return only_looks.then_some((limit, Some(UNAVAILABLE_RETRY_MS)));
     };
     let lasts = |retry: Option<u64>| retry.unwrap_or(u64::MAX);
     let mut longest = (limit, first);

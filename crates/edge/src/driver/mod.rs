@@ -263,8 +263,13 @@ impl Driver {
                 written = self.reports.writer.finished() => self.handle_written(written),
                 () = tokio::time::sleep_until(tick) => {}
             }
+            let is_due = Instant::now() >= tick;
+            // Nobody is to count as late whose answer only waits here.
+            if is_due && let Ok(event) = self.events.try_recv() {
+                self.take_events(event);
+            }
             let now = clock::now();
-            if Instant::now() >= tick {
+            if is_due {
                 self.handle_time(now);
                 let pause = Duration::from_millis(self.pace.until_due_ms(now));
                 tick = Instant::now()

@@ -1,19 +1,21 @@
 //! [`Silence`]: which issuers do not answer, so that checks whose limits say to go on (`on_unavailable`) do not wait for them.
 //!
-//! Counts rounds of keepalives, not time: a driver that a flood holds up sends none, and takes nobody for silent. Refuses to
-//! decide a check: `View::go_on` does.
+//! Counts rounds of keepalives as well as time, after taking in what has come: a driver that a flood holds up is to take
+//! nobody for silent. Refuses to decide a check: `View::go_on` does.
 
-use super::Driver;
-use super::reports::ms;
 use super::wait::ANSWERS_MS;
+use super::{Driver, Mono};
 use std::collections::BTreeMap;
 use tollgate_core::ids::{NodeId, Slot};
+
+/// An issuer is silent when a round begins, so many have had no answer, and the first of them for [`ANSWERS_MS`].
+const ROUNDS_MIN: u64 = 2;
 
 /// See the module's text.
 #[derive(Default)]
 pub(super) struct Silence {
-    /// For each node that issues slots, the rounds begun since it last answered under a confirmation.
-    rounds: BTreeMap<NodeId, u64>,
+    /// For each node that issues slots, the rounds begun since it last answered under a confirmation, and when the first was.
+    rounds: BTreeMap<NodeId, (u64, Mono)>,
     /// Slots whose issuers are silent.
     pub(super) slots: usize,
 }
@@ -21,9 +23,12 @@ pub(super) struct Silence {
 impl Driver {
     /// A round of keepalives begins, to whoever is connected.
     pub(super) fn note_round(&mut self) {
-        let before = |node| self.silence.rounds.get(&node).copied().unwrap_or(0);
+        let next = |node| match self.silence.rounds.get(&node) {
+            Some((rounds, since)) => (rounds + 1, *since),
+            None => (1, self.kept_alive_at),
+        };
         let issuers = Slot::all().filter_map(|slot| self.issuer(slot));
-        self.silence.rounds = issuers.map(|node| (node, before(node) + 1)).collect();
+        self.silence.rounds = issuers.map(|node| (node, next(node))).collect();
         self.tell_silence();
     }
 
@@ -37,14 +42,14 @@ impl Driver {
 
     /// Tells the view, once rounds or routes have changed.
     pub(super) fn tell_silence(&mut self) {
-        // The last round has only begun.
-        let rounds_max = ANSWERS_MS.div_ceil(ms(self.config.keepalive));
         let mut slots = 0;
         for slot in Slot::all() {
             let rounds = self
                 .issuer(slot)
                 .and_then(|node| self.silence.rounds.get(&node));
-            let is_silent = rounds.is_some_and(|rounds| *rounds > rounds_max);
+            let is_silent = rounds.is_some_and(|(rounds, since)| {
+                *rounds > ROUNDS_MIN && self.kept_alive_at.since_ms(*since) >= ANSWERS_MS
+            });
             self.view.set_silent(slot, is_silent);
             slots += usize::from(is_silent);
         }

@@ -100,16 +100,18 @@ impl Driver {
     }
 
     /// Forgets callers told apart that nobody used for [`IDLE_MS`](super::known::IDLE_MS). Nobody while checks go on
-    /// without the cluster: those count on no meter, so whoever calls looks idle.
+    /// without the cluster or their issuer: those count on no meter, so whoever calls looks idle.
     pub(super) fn forget_idle(&mut self, now: Mono) {
         if !self.view.is_ready(now) {
             return;
         }
         for _ in 0..TURNS_MAX {
-            match self.known.subject_due(now) {
-                Some((hash, false)) => self.forget(hash),
-                Some((_, true)) => {}
-                None => return,
+            let Some((hash, is_used)) = self.known.subject_due(now) else {
+                return;
+            };
+            let who = self.known.who(hash);
+            if !is_used && !who.is_some_and(|(who, _)| self.view.goes_on_alone(who)) {
+                self.forget(hash);
             }
         }
     }
@@ -191,6 +193,22 @@ mod tests {
         // One more for the credential itself, and what the view has not given back to memory yet.
         let accounts = driver.lessee.cells().count();
         assert!(accounts <= SUBJECTS_MAX + 200, "{accounts} accounts");
+    }
+
+    #[test]
+    fn who_goes_on_without_its_issuer_is_not_taken_for_idle() {
+        let mut driver = driver(NOW, MAX_STALE_MS);
+        let mut credential = who("k1", &[(EACH, "requests")]);
+        Arc::make_mut(&mut credential).limits[0].on_unavailable = OnUnavailable::Allow;
+        let of = install(&mut driver, credential);
+        let request = CheckRequest::new("k1").by_user("anna");
+        let hash = driver.view.to_tell_apart(NOW, &request).unwrap();
+        driver.tell_apart(NOW, hash, (of, subject::named(&request)), 0, None);
+        for (minutes, is_silent) in [(1, true), (2, true), (3, false)] {
+            driver.view.set_silent(Slot::of("acme"), is_silent);
+            driver.forget_idle(NOW.plus_ms(minutes * IDLE_MS));
+            assert_eq!(driver.view.has(hash), is_silent);
+        }
     }
 
     #[test]

@@ -223,6 +223,7 @@ async fn checks_go_on_without_waiting_while_their_issuer_alone_is_silent() {
     })
     .await;
     assert!(edge.status().ready, "the other node confirms the view");
+    assert_eq!(edge.peek(&counted).await.reason(), Reason::Emergency);
     assert_eq!(edge.check(&denied).reason(), Reason::Unavailable);
     world.state().hear(NodeId(1));
     until("the quota holds again", || {
