@@ -14,13 +14,18 @@ fn the_same_seed_gives_the_same_trace() {
 
 /// Seeds that once broke a promise. What they found earlier, before the model changed, is in the core's
 /// `found_by_simulation`.
-const FOUND: [u64; 3] = [
+const FOUND: [u64; 6] = [
     // An account prepared for its next window, which began sooner than thought, kept units from recalls.
     141_203_167_818_134,
     // What an edge was granted just before it slept for hours was nobody's.
     18_473_663_812_823,
     // Idle edges heard of a new issuer before they reached it, and kept their permits.
     500_006_653,
+    // Checks were refused while units were left.
+    21_086,
+    40_098_676_953_413,
+    // The model lost a push of routes in a short cut.
+    8_000_100,
 ];
 
 #[test]

@@ -153,10 +153,10 @@ pub(crate) const CI: &[Step] = &[
         ..CARGO
     },
     Step {
-        name: "few-faults",
-        shows: "the simulator catches planted faults; in full, all of them in five ranges: cargo xtask planted",
+        name: "faults",
+        shows: "the simulator catches every planted fault, and shrinks a failing seed; their medians: cargo xtask planted",
         args: &[
-            "run",
+            "test",
             // As `sim`, whose dependencies are built.
             "--profile",
             "proof",
@@ -164,26 +164,10 @@ pub(crate) const CI: &[Step] = &[
             "tollgate-jepsen",
             "--features",
             "planted",
-            "--bin",
-            "sim",
-            "--",
-            "planted",
-            "--ranges",
-            "1",
-            "--seeds",
-            "500",
-            "epoch_kept_across_a_restart",
-            "returned_as_a_delta",
-            "rest_of_a_lost_edge_freed",
-            "last_seq_instead_of_in_order",
-            "answers_to_an_old_lease_no_accepted",
-            "surrender_resent_to_the_next_issuer",
-            "refusal_answers_any_need",
-            "none_for_good_remembered_across_a_raise",
-            "acknowledge_before_commit",
-            "start_numbers_counted_from_one",
-            "plan_change_opens_a_new_account",
+            "--test",
+            "sim_planted",
         ],
+        success: Success::RanTests,
         ..CARGO
     },
     Step {
@@ -256,7 +240,17 @@ const BY_HAND: &[Step] = &[
     Step {
         name: "figures",
         shows: "what leases cost, and how far a quota is used before anybody is refused; takes minutes",
-        args: sim!["figures"],
+        // Without the core's assertions, which go through whole books: processor time is among the figures.
+        args: &[
+            "run",
+            "--release",
+            "-p",
+            "tollgate-jepsen",
+            "--bin",
+            "sim",
+            "--",
+            "figures",
+        ],
         ..CARGO
     },
     Step {
