@@ -17,6 +17,9 @@ use tollgate_ports::Ports;
 
 const BINARY: &str = "redis-server";
 const COMMANDS: u32 = 5000;
+/// Parts of the stream in a turn of the edge: it lasts about as long as one of Redis. The first alone measures a cache that
+/// has gone cold meanwhile.
+const PARTS: usize = 12;
 const ROUNDS: usize = 9;
 const START_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -29,8 +32,9 @@ pub(crate) fn print() -> bool {
     let mut goals = Goals::default();
     let what = "times as fast as a round trip to Redis";
     match measure() {
-        Ok([check_ns, near_ns, apart_ns]) => {
+        Ok([cold_ns, check_ns, near_ns, apart_ns]) => {
             println!("{CHECK:36} {check_ns:9.0} ns");
+            println!("{:36} {cold_ns:9.0} ns", "… in the first part of its turn");
             println!("{:36} {near_ns:9.0} ns", "INCR, both on one processor");
             println!("{:36} {apart_ns:9.0} ns", "INCR, a processor each");
             goals.at_least(what, GOAL_REDIS, near_ns.min(apart_ns) / check_ns);
@@ -41,18 +45,24 @@ pub(crate) fn print() -> bool {
     goals.met()
 }
 
-fn measure() -> Result<[f64; 3], String> {
+fn measure() -> Result<[f64; 4], String> {
     let mut redis = Redis::start()?;
     let work = Work::new(PRINCIPALS);
     let check = edge::Check::new(&work.credentials);
     check.run(&work.stream);
-    let mut times: [Vec<f64>; 3] = Default::default();
-    for part in work.stream.chunks_exact(ROUND).cycle().take(ROUNDS) {
+    let mut times: [Vec<f64>; 4] = Default::default();
+    let time = |part| {
         let begun = thread_cpu_ns();
-        assert_eq!(check.run(part), part.len(), "the edge refused checks");
-        times[0].push((thread_cpu_ns() - begun) as f64 / part.len() as f64);
-        times[1].push(redis.round(0)?);
-        times[2].push(redis.round(1)?);
+        assert_eq!(check.run(part), ROUND, "the edge refused checks");
+        (thread_cpu_ns() - begun) as f64 / ROUND as f64
+    };
+    for _ in 0..ROUNDS {
+        let parts = work.stream.chunks_exact(ROUND).cycle().take(PARTS);
+        let parts: Vec<f64> = parts.map(time).collect();
+        times[0].push(parts[0]);
+        times[1].push(parts.iter().sum::<f64>() / PARTS as f64);
+        times[2].push(redis.round(0)?);
+        times[3].push(redis.round(1)?);
     }
     Ok(times.map(|mut times| {
         times.sort_by(f64::total_cmp);
