@@ -4,7 +4,7 @@
 //! [`Catalog::limit`] computes from records. A switch touches no account, needs no answer of an edge, and asks nobody what
 //! is out. *Prorated*, a window keeps its account and gets another number; *reset*, it counts in another account from then
 //! on, so that use from before finds the account it belongs to, however late it is reported. Refuses to say when a licence
-//! may switch: [`crate::admin`] does. Source: docs/protocol.md, "Plans that change".
+//! may switch: [`crate::admin`] does. Source: docs/rules.md, "Switching plans".
 
 use super::model::LIMITS_PER_PLAN_MAX;
 use super::{Catalog, License, Limit, Plan};

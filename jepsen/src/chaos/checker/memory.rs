@@ -6,7 +6,7 @@
 
 use super::Finding;
 
-/// Users and addresses that an edge remembers beside its credentials (docs/protocol.md, "Users and addresses").
+/// Users and addresses that an edge remembers beside its credentials (docs/rules.md, "Users and addresses").
 pub const CALLERS_MAX: u64 = 100_000;
 
 /// A journal is rewritten when it is longer than this, in bytes, and than twice what it must keep.

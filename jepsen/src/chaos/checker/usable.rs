@@ -14,7 +14,7 @@ const USABLE_PER_MILLE: u64 = 999;
 /// unknown fate may have been admitted, so it counts as use.
 ///
 /// A quota that met its end once explains later refusals too: the rest may lie in one edge's cell, too little for the
-/// check that was refused there, and another edge goes by the issuer's word for a second (docs/protocol.md, "When units
+/// check that was refused there, and another edge goes by the issuer's word for a second (docs/rules.md, "When units
 /// run short"). That such a word does not stand for longer is judged at the run's end.
 ///
 /// * `raised`: accounts whose limit grew during the run; keys that take from them are left out.
