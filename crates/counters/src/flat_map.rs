@@ -5,8 +5,7 @@
 //! a value is replaced by writing another line and marking the former one as gone. Refuses to grow and to drop what is
 //! gone: its owner publishes a [copy](FlatMap::compacted) instead. Next: `principals.rs` of the edge.
 
-use crate::sync::{AtomicU8, Ordering, planted};
-use std::sync::OnceLock;
+use crate::sync::{AtomicU8, OnceLock, Ordering, planted};
 
 /// A keyed hash of 128 bits. The first word says where it lies, by its lowest 32 and its highest 8 bits: nobody must be
 /// able to choose it.

@@ -10,9 +10,30 @@ pub(crate) use loom::sync::{
 };
 #[cfg(not(loom))]
 pub(crate) use std::sync::{
-    Arc, Mutex, MutexGuard,
+    Arc, Mutex, MutexGuard, OnceLock,
     atomic::{AtomicU8, AtomicU64, Ordering},
 };
+
+/// loom has none: the standard library's, behind a flag that loom sees and that orders as that one's own does.
+#[cfg(loom)]
+pub(crate) struct OnceLock<T>(loom::sync::atomic::AtomicBool, std::sync::OnceLock<T>);
+
+#[cfg(loom)]
+impl<T> OnceLock<T> {
+    pub(crate) fn new() -> Self {
+        Self(false.into(), std::sync::OnceLock::new())
+    }
+
+    pub(crate) fn get(&self) -> Option<&T> {
+        self.0.load(Ordering::Acquire).then(|| self.1.get())?
+    }
+
+    pub(crate) fn set(&self, value: T) -> Result<(), T> {
+        self.1.set(value)?;
+        self.0.store(true, Ordering::Release);
+        Ok(())
+    }
+}
 
 /// That of both.
 pub(crate) use std::sync::PoisonError;

@@ -1,7 +1,6 @@
 //! loom models of the map that checks find their callers in: a change hides nobody, and brings nothing back.
 //!
-//! loom sees the tags, which decide what is found; a line itself is the standard library's `OnceLock`. Run by
-//! `cargo xtask loom`; empty in any other build.
+//! Run by `cargo xtask loom`; empty in any other build.
 #![cfg(loom)]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
