@@ -180,8 +180,8 @@ impl RecallState {
             || (self.spared.is_some_and(another) && !crate::planted::spared_edge_never_asked())
     }
 
-    /// Units reach an edge that the newest does not know of: nobody is refused before the next.
-    fn note_under_way(&mut self) {
+    /// An edge may have units that the newest does not know of: nobody is refused before the next.
+    pub(super) fn note_unknown_units(&mut self) {
         self.granted_since = true;
     }
 
@@ -285,7 +285,7 @@ impl Book {
                 let (granted_total, _) = self.close_row(boot, watermark);
                 // A recall may have had its edge draw anew before all of that had come: only the next tells of it.
                 if granted_total > 0 && self.recall.open.is_some() {
-                    self.recall.note_under_way();
+                    self.recall.note_unknown_units();
                 }
                 self.open_row(now, boot, line.lease_no, line.carried);
             }
@@ -409,7 +409,7 @@ impl Book {
         // Who ends an opening wants no more than it has seen.
         let had_seen_all = line.closing && granted_total <= line.want_total;
         if !had_seen_all {
-            self.recall.note_under_way();
+            self.recall.note_unknown_units();
         }
     }
 
@@ -438,7 +438,7 @@ impl Book {
             && !std::mem::replace(awaited, true)
             && !crate::planted::held_taken_as_final();
         if overtaken {
-            self.recall.note_under_way();
+            self.recall.note_unknown_units();
         }
         overtaken
     }

@@ -103,7 +103,7 @@ pub struct Issuer {
     boot: Boot,
     slots: BTreeMap<Slot, SlotBook>,
     connected: BTreeSet<Boot>,
-    /// When its node began to take connections, if that was of late.
+    /// When its node began to take connections, while it waits for edges to come.
     listens_since: Option<Mono>,
     /// Accounts with a waiting row or a position under way.
     busy: BTreeSet<AccountId>,
@@ -194,7 +194,7 @@ impl Issuer {
         self.slots.values().flat_map(|slot| slot.accounts.keys())
     }
 
-    /// The node has begun to take connections: nobody is refused before edges had the time to come.
+    /// The node has begun to take connections: nobody is refused before all edges have come, or had the time to.
     pub fn handle_listening(&mut self, now: Mono) {
         self.listens_since = Some(now);
     }

@@ -117,6 +117,7 @@ impl Issuer {
             self.propose(slot, account);
         }
         self.repeat_position(now, slot, account);
+        self.stop_awaiting_edges(now, ledger);
         self.recall(now, slot, account, limit, (room, stored.out));
         self.tell(ledger, slot, account, &served, asking);
         self.note_busy(slot, account);
@@ -181,6 +182,18 @@ impl Issuer {
         }
     }
 
+    /// Ends the wait of a new node once every open session is connected, or had its time. Only for the owner of a slot:
+    /// the replica that told it so knows everybody who can hold units of before.
+    fn stop_awaiting_edges(&mut self, now: Mono, ledger: &Ledger) {
+        let connected = &self.connected;
+        self.listens_since.take_if(|since| {
+            let open = ledger.sizes().sessions_open;
+            let is_live = |boot: &&Boot| matches!(ledger.edge_boot(**boot), EdgeBoot::Live(_));
+            now.since_ms(*since) >= CONNECTING_MS
+                || (connected.len() >= open && connected.iter().filter(is_live).count() == open)
+        });
+    }
+
     /// Ends a recall whose time is over; starts one where it may help: a row waits, the ledger has no
     /// room, and units are out beyond this pool. It goes to every connected edge, since units of former
     /// epochs are in no book; only the edge that waits longest keeps what it has. That one is refused on the word
@@ -212,11 +225,7 @@ impl Issuer {
         if book.asked.is_some() || out <= book.available {
             return;
         }
-        let is_new = |since: Mono| now.since_ms(since) < CONNECTING_MS;
-        if self.listens_since.is_some_and(is_new) {
-            book.recall.soon = true;
-            return;
-        }
+        let awaits_edges = self.listens_since.is_some();
         let due = book.recall.is_due(now, first);
         if !due && !book.recall.has_news(first) {
             return;
@@ -230,6 +239,7 @@ impl Issuer {
             .collect();
         let parts = KEEP_PART.saturating_mul(Units::try_from(targets.len()).unwrap_or(Units::MAX));
         let Some(keep) = limit.checked_div(parts) else {
+            book.recall.soon = awaits_edges;
             return;
         };
         if !due {
@@ -250,6 +260,9 @@ impl Issuer {
             self.outputs.push_back(Output::Recall { to, recall });
         }
         book.recall.begin(now, (number, keep), first, targets);
+        if awaits_edges {
+            book.recall.note_unknown_units();
+        }
     }
 
     /// Sends news to rows that were served, and the last word to those that wait in vain.

@@ -57,6 +57,10 @@ impl IssuerScript {
             "resolve" => self.resolve(&words),
             "held" => self.held(&words),
             "connected" | "disconnected" => self.connection(command, &words),
+            "listening" => {
+                let now = self.now;
+                self.node(&words).issuer.handle_listening(now);
+            }
             "commit" => self.commit(words.word()),
             "answer" => self.answer(words.word()),
             "lag" => self.node(&words).lags = true,

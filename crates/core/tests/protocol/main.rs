@@ -47,6 +47,12 @@ fn issuer() {
 }
 
 #[test]
+fn issuer_of_a_node_that_has_just_started() {
+    let mut script = IssuerScript::new();
+    self::script("new_node", |line| script.run(line));
+}
+
+#[test]
 fn lessee() {
     let mut script = LesseeScript::new();
     self::script("lessee", |line| script.run(line));
