@@ -42,14 +42,17 @@ impl Driver {
 
     /// Tells the view, once rounds or routes have changed.
     pub(super) fn tell_silence(&mut self) {
+        let is_silence = |(rounds, since): &(u64, Mono)| {
+            *rounds > ROUNDS_MIN && self.kept_alive_at.since_ms(*since) >= ANSWERS_MS
+        };
+        let rounds = &self.silence.rounds;
+        if self.silence.slots == 0 && !rounds.values().any(is_silence) {
+            return;
+        }
         let mut slots = 0;
         for slot in Slot::all() {
-            let rounds = self
-                .issuer(slot)
-                .and_then(|node| self.silence.rounds.get(&node));
-            let is_silent = rounds.is_some_and(|(rounds, since)| {
-                *rounds > ROUNDS_MIN && self.kept_alive_at.since_ms(*since) >= ANSWERS_MS
-            });
+            let rounds = self.issuer(slot).and_then(|node| rounds.get(&node));
+            let is_silent = rounds.is_some_and(is_silence);
             self.view.set_silent(slot, is_silent);
             slots += usize::from(is_silent);
         }
