@@ -14,8 +14,9 @@ use std::process::ExitCode;
 /// Chooses what is logged, in the syntax of `tracing`'s filters.
 const LOG_VARIABLE: &str = "TOLLGATE_LOG";
 
-/// What is logged when nothing is chosen: rare events of ours, and only trouble of what we build on.
-const LOG_DEFAULT: &str = "info,openraft=warn,quinn=warn,sled=warn";
+/// What is logged when nothing is chosen: rare events of ours, and only trouble of what we build on. Of heartbeats that
+/// fail the node tells once, where openraft would a dozen times a second.
+const LOG_DEFAULT: &str = "info,openraft=warn,openraft::core::heartbeat=error,quinn=warn,sled=warn";
 
 /// Does what the command line says; the exit codes are those of [`Exit`].
 #[must_use]

@@ -156,6 +156,11 @@ impl Cluster {
         drop(self.nodes.remove(0));
     }
 
+    /// The logs of the nodes that run.
+    pub(crate) fn logs(&self) -> String {
+        self.nodes.iter().map(Process::said).collect()
+    }
+
     /// Starts them all and waits until each serves and every slot has an issuer.
     pub(crate) fn start_nodes(&mut self) {
         for node in 1..=self.layout.nodes {

@@ -311,6 +311,14 @@ fn five_nodes_go_on_without_two() {
         2,
         "{verified}"
     );
+    // The leader says who is gone, but not with every heartbeat.
+    until("a word of the lost node", || {
+        cluster
+            .logs()
+            .contains("does not answer heartbeats node=1")
+            .then_some(())
+    });
+    assert!(!cluster.logs().contains("failed to send a heartbeat"));
     cluster.stop_edge();
     cluster.stop_nodes();
 }

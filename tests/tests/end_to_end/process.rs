@@ -154,7 +154,8 @@ impl Process {
         );
     }
 
-    fn said(&self) -> String {
+    /// All that it has printed.
+    pub(crate) fn said(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 }

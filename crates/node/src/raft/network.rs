@@ -41,6 +41,8 @@ pub(crate) struct Client {
     peer: Peer,
     class: Class,
     transport: Arc<dyn Transport>,
+    /// Heartbeats that failed since the last that did not.
+    missed: u64,
 }
 
 impl Factory {
@@ -53,6 +55,7 @@ impl Factory {
             },
             class,
             transport: self.transport.clone(),
+            missed: 0,
         }
     }
 }
@@ -72,6 +75,17 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
 type CallResult<T> = Result<T, RPCError<TypeConfig>>;
 
 impl Client {
+    /// Logs when a peer falls silent and when it is back; openraft would log every heartbeat in between.
+    fn note_heartbeat(&mut self, called: &CallResult<Answer>) {
+        let (node, missed) = (self.peer.node, self.missed);
+        self.missed = if called.is_ok() { 0 } else { missed + 1 };
+        match (called, missed) {
+            (Err(error), 0) => tracing::warn!(node, %error, "a node does not answer heartbeats"),
+            (Ok(_), 1..) => tracing::info!(node, missed, "a node answers heartbeats again"),
+            _ => {}
+        }
+    }
+
     async fn call(
         &self,
         class: Class,
@@ -120,10 +134,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
             APPEND_DEADLINE
         };
         let call = Call::Append(rpc);
-        match self
+        let called = self
             .call(self.class, RPCTypes::AppendEntries, &call, deadline)
-            .await?
-        {
+            .await;
+        if self.class == Class::Control {
+            self.note_heartbeat(&called);
+        }
+        match called? {
             Answer::Append(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
