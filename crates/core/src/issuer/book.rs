@@ -10,7 +10,7 @@
 
 use crate::account::AccountId;
 use crate::command::PositionLine;
-use crate::ids::{Boot, LeaseNo, Units};
+use crate::ids::{Boot, LeaseNo, Revision, Units};
 use crate::message::{Held, LeaseLine};
 use crate::time::Mono;
 use std::cmp::Ordering;
@@ -61,6 +61,8 @@ pub(super) struct Book {
     closed: BTreeMap<Boot, Closed>,
     /// When units last moved; an idle pool is returned.
     pub(super) moved_at: Mono,
+    /// The revision of the catalog at which the account was last seen to have a limit.
+    pub(super) limited_at: Option<Revision>,
 }
 
 /// What was granted to one edge boot under one `lease_no`.

@@ -467,9 +467,9 @@ impl Issuer {
         self.returned_at = Some(now);
         for account in std::mem::take(&mut self.idle_pools) {
             let slot = account.slot();
-            let slot_book = self.slots.get_mut(&slot);
-            let book = slot_book.and_then(|slot_book| slot_book.accounts.get_mut(&account));
-            if let Some(book) = book.filter(|book| has_idle_pool(now, ledger, &account, book)) {
+            if let Some(book) = self.book_of(slot, &account)
+                && has_idle_pool(now, ledger, &account, book)
+            {
                 book.return_pool(now);
                 self.propose(slot, &account);
                 self.note_busy(slot, &account);
@@ -505,11 +505,16 @@ fn visit_slice(
 }
 
 /// Whether units lie at the issuer that nobody has asked for lately, or that no limit allows any more.
-fn has_idle_pool(now: Mono, ledger: &Ledger, account: &AccountId, book: &Book) -> bool {
-    // Most have none: only then is the ledger asked.
-    book.available > 0
-        && book.waiting().next().is_none()
-        && (now.since_ms(book.moved_at) >= POOL_IDLE_MS || ledger.limit(account).is_none())
+fn has_idle_pool(now: Mono, ledger: &Ledger, account: &AccountId, book: &mut Book) -> bool {
+    if book.available == 0 || book.waiting().next().is_some() {
+        return false;
+    }
+    // Once for each revision: among a million accounts the look-up is the dearest part of a round.
+    let revision = ledger.catalog().revision();
+    if book.limited_at != Some(revision) {
+        book.limited_at = ledger.limit(account).map(|_| revision);
+    }
+    book.limited_at.is_none() || now.since_ms(book.moved_at) >= POOL_IDLE_MS
 }
 
 /// All that any edge can have of an account: what the ledger can still give, and what is out.

@@ -53,6 +53,12 @@ fn issuer_of_a_node_that_has_just_started() {
 }
 
 #[test]
+fn the_pool_of_a_removed_limit_is_returned() {
+    let mut script = IssuerScript::new();
+    self::script("limit_removed", |line| script.run(line));
+}
+
+#[test]
 fn lessee() {
     let mut script = LesseeScript::new();
     self::script("lessee", |line| script.run(line));
