@@ -6,13 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
 use tollgate::admin_client::AdminClient;
 use tollgate::args::Admin;
-use tollgate_benches::workload::Numbers;
-use tollgate_core::account::{Environment, Name};
+use tollgate_core::account::Name;
 use tollgate_core::command::OpenSessionReply;
-use tollgate_core::credential::{self, RANDOM_BYTES};
 use tollgate_core::ids::{Incarnation, NodeId, Nonce, SessionId, Slot};
 use tollgate_core::message::{EdgeMessage, Hello, NodeMessage, Route, Sender};
 use tollgate_edge::{CheckRequest, Edge, EdgeConfig, NodeConfig, TlsConfig};
@@ -23,12 +20,12 @@ use tollgate_wire::identity::Role;
 use tollgate_wire::quic::{Connection, Endpoint, Framed, Protocol};
 use tollgate_wire::tls::{Tls, TlsFiles};
 
+use crate::admin::{PATIENCE, add_customers, applied, settled};
 use crate::cluster::{ADMIN, EDGE, NAME, Prepared};
 use crate::load::Latency;
 
 const KEYS: usize = 300;
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const QUOTA: u64 = 1_000_000;
 
 /// A log without a new entry for so long stands still.
 const QUIET: Duration = Duration::from_millis(15);
@@ -37,14 +34,6 @@ const LOOKS_MAX: usize = 40;
 
 /// Longer than the bench: no report of use becomes an entry between two looks at the log.
 const REPORT_SPACING: Duration = Duration::from_secs(30);
-
-/// A customer and its credential.
-struct Key {
-    customer: String,
-    id: Name,
-    secret_sha256: [u8; 32],
-    credential: String,
-}
 
 /// What was found.
 pub(crate) struct Cold {
@@ -74,9 +63,7 @@ pub(crate) async fn measure(prepared: &Prepared) -> Cold {
     });
     let admin = admin.unwrap();
     let leader = settled(&admin).await;
-    let keys = keys();
-    let body = json!({ "file": catalog(&keys), "reason": "the bench's keys" });
-    let _: Value = admin.post("/admin/v1/apply", &[], &body).await.unwrap();
+    let keys = add_customers(&admin, KEYS, QUOTA).await;
 
     let edge = Edge::connect(edge_config(prepared)).await.unwrap();
     assert!(edge.ready(PATIENCE).await, "{:?}", edge.status());
@@ -125,30 +112,6 @@ fn note(counts: &mut Vec<(u64, usize)>, entries: u64) {
     }
 }
 
-/// Waits until every slot has an issuer; the leader's API.
-async fn settled(admin: &AdminClient) -> AdminClient {
-    let waiting = async {
-        loop {
-            for address in admin.addrs() {
-                let one = admin.at(*address);
-                let status: Value = one.get("/admin/v1/status").await.unwrap();
-                if status["role"] == "leader" && status["unowned"] == 0 {
-                    return one;
-                }
-            }
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
-    };
-    let waited = tokio::time::timeout(PATIENCE, waiting).await;
-    waited.unwrap_or_else(|_| panic!("not every slot has an issuer within {PATIENCE:?}"))
-}
-
-/// Log entries the leader has applied.
-async fn applied(leader: &AdminClient) -> u64 {
-    let status: Value = leader.get("/admin/v1/status").await.unwrap();
-    status["ledger_index"].as_u64().unwrap()
-}
-
 /// Waits until the log stands still, so that what comes next comes of the check; where it stands.
 async fn quiet(leader: &AdminClient) -> u64 {
     let mut before = applied(leader).await;
@@ -161,44 +124,6 @@ async fn quiet(leader: &AdminClient) -> u64 {
         before = now;
     }
     before
-}
-
-fn keys() -> Vec<Key> {
-    let mut numbers = Numbers::new(11);
-    (0..KEYS)
-        .map(|number| {
-            let customer = format!("cold-{number}");
-            let mut random = [0; RANDOM_BYTES];
-            for chunk in random.chunks_mut(8) {
-                chunk.copy_from_slice(&numbers.draw().to_le_bytes()[..chunk.len()]);
-            }
-            let composed = credential::compose(Environment::Live, Slot::of(&customer), &random);
-            let secret_sha256 = credential::parse(&composed.text).unwrap().secret_sha256();
-            Key {
-                customer,
-                id: composed.key,
-                secret_sha256,
-                credential: composed.text,
-            }
-        })
-        .collect()
-}
-
-/// One plan with a large quota, a customer and a licence for each key.
-fn catalog(keys: &[Key]) -> Value {
-    let limit = json!({
-        "name": "quota", "meter": "requests", "per": "customer", "quota": 1_000_000, "window": "open",
-    });
-    let hex = |bytes: &[u8]| -> String { bytes.iter().map(|byte| format!("{byte:02x}")).collect() };
-    let each = |entry: &dyn Fn(&Key) -> Value| -> Vec<Value> { keys.iter().map(entry).collect() };
-    json!({
-        "plan": [{ "id": "plan", "limit": [limit] }],
-        "customer": each(&|key| json!({ "id": key.customer })),
-        "license": each(&|key| json!({ "id": key.customer, "customer": key.customer, "plan": "plan" })),
-        "key": each(&|key| json!({
-            "id": key.id, "license": key.customer, "secret_sha256": hex(&key.secret_sha256),
-        })),
-    })
 }
 
 fn edge_config(prepared: &Prepared) -> EdgeConfig {

@@ -1,17 +1,20 @@
 //! The commit path: what three nodes get agreed on and synced, beside the disk's own syncs and etcd.
 //!
 //! `cargo bench -p tollgate-benches --bench commit` prints all of it in one run; `... -- positions`,
-//! `... -- etcd`, `... -- cold` one part; `... -- positions 8192` one row, for a profiler. It exits with 1
+//! `... -- etcd`, `... -- cold`, `... -- edges` one part; `... -- positions 8192` one row, for a profiler. It exits with 1
 //! where a goal of a part that ran is missed, and names it; docs/benches.md says what the figures mean. Etcd
 //! is left out, with the reason, where its binary is not installed: its goal is missed then.
-//! Read next: `cluster.rs` (ours), `etcd.rs` (theirs), `cold.rs` (a key never seen).
+//! Read next: `cluster.rs` (ours), `etcd.rs` (theirs), `cold.rs` (a key never seen), `edges.rs` (many edges).
 #![allow(clippy::print_stdout, reason = "a bench prints its table")]
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
+use std::process::ExitCode;
 use std::time::Duration;
 
+mod admin;
 mod cluster;
 mod cold;
+mod edges;
 mod etcd;
 mod load;
 mod place;
@@ -26,7 +29,7 @@ use load::{Latency, Measured, closed_loop, cpu_seconds};
 use place::{Place, Syncs};
 use positions::Issuer;
 
-const PARTS: [&str; 3] = ["positions", "etcd", "cold"];
+const PARTS: [&str; 4] = ["positions", "etcd", "cold", "edges"];
 const CALLERS: [usize; 4] = [1, 64, 1024, 8192];
 const CALLERS_MAX: usize = 8192;
 const WARM_UP: Duration = Duration::from_millis(1500);
@@ -50,28 +53,33 @@ const THREADS: usize = 6;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-fn main() {
+fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args()
         .skip(1)
         .filter(|argument| argument != "--bench")
         .collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let (parts, callers) = match words[..] {
+    let (parts, size) = match words[..] {
+        // The nodes of the part `edges` are this program.
+        ["server", ..] => return tollgate::program::main(),
         [] => (PARTS.as_slice(), None),
         [part] if PARTS.contains(&part) => (words.as_slice(), None),
         ["positions", callers] if callers.parse::<usize>().is_ok_and(|n| n <= CALLERS_MAX) => {
             (&words[..1], callers.parse().ok())
         }
+        ["edges", edges] if edges.parse::<usize>().is_ok_and(|n| n >= 10) => {
+            (&words[..1], edges.parse().ok())
+        }
         _ => {
-            println!("usage: [positions [CALLERS] | etcd | cold], not {words:?}");
-            std::process::exit(2);
+            println!("usage: [positions [CALLERS] | etcd | cold | edges [EDGES]], not {words:?}");
+            return ExitCode::from(2);
         }
     };
     let place = match Place::new() {
         Ok(place) => place,
         Err(words) => {
             println!("{words}");
-            std::process::exit(1);
+            return ExitCode::FAILURE;
         }
     };
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -83,19 +91,15 @@ fn main() {
     println!("data on {}", place.filesystem());
     let before = place.bare_syncs();
     println!("bare fdatasync before: {}", words_of(&before));
-    let goals = runtime.block_on(run(&place, parts, callers, &before));
+    let goals = runtime.block_on(run(&place, parts, size, &before));
     let after = place.bare_syncs();
     println!("\nbare fdatasync after:  {}", words_of(&after));
     println!("{}", machine::facts());
     println!("{goals}");
-    if !goals.met() {
-        // `exit` drops nothing, and this removes the data.
-        drop(place);
-        std::process::exit(1);
-    }
+    ExitCode::from(u8::from(!goals.met()))
 }
 
-async fn run(place: &Place, parts: &[&str], callers: Option<usize>, disk: &Syncs) -> Goals {
+async fn run(place: &Place, parts: &[&str], size: Option<usize>, disk: &Syncs) -> Goals {
     let mut goals = Goals::default();
     let wanted = |part| parts.contains(&part);
     if wanted("positions") || wanted("etcd") {
@@ -106,7 +110,7 @@ async fn run(place: &Place, parts: &[&str], callers: Option<usize>, disk: &Syncs
             cluster,
         };
         if wanted("positions") {
-            print_positions(&mut ours, callers, disk, &mut goals).await;
+            print_positions(&mut ours, size, disk, &mut goals).await;
         }
         if wanted("etcd") {
             print_etcd(&mut ours, place, &mut goals).await;
@@ -116,6 +120,9 @@ async fn run(place: &Place, parts: &[&str], callers: Option<usize>, disk: &Syncs
     }
     if wanted("cold") {
         print_cold(&Prepared::new(&place.path().join("servers"))).await;
+    }
+    if wanted("edges") {
+        edges::print(place.path(), size.unwrap_or(edges::EDGES), &mut goals).await;
     }
     goals
 }

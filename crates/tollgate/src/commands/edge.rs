@@ -14,9 +14,9 @@ const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 /// The file of an edge.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct EdgeFile {
+pub struct EdgeFile {
     /// The edge itself.
-    edge: EdgeConfig,
+    pub edge: EdgeConfig,
     /// Its HTTP door.
     http: HttpConfig,
 }
@@ -63,7 +63,11 @@ pub async fn run(args: &Config) -> Result<(), Failure> {
     }
 }
 
-fn load(path: &Path) -> Result<EdgeFile, Failure> {
+/// Reads the file of an edge.
+///
+/// # Errors
+/// [`Failure`] naming the file and what is wrong in it.
+pub fn load(path: &Path) -> Result<EdgeFile, Failure> {
     let wrong = |e: &dyn std::fmt::Display| {
         Failure::usage(format!("the configuration {}: {e}", path.display()))
     };
