@@ -277,7 +277,7 @@ pub(crate) mod tests {
     );
 
     impl Consensus for Agreed {
-        fn propose(&self, _: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
+        fn propose(&self, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
             Box::pin(std::future::pending())
         }
         fn confirm(&self, _: Vec<u8>) -> BoxFuture<'_, Result<Confirmed, ConfirmError>> {

@@ -78,7 +78,13 @@ pub type OnConfirm = Arc<dyn Fn(NodeId, &[u8]) -> Vec<u8> + Send + Sync>;
 pub trait Consensus: Send + Sync + 'static {
     /// Has a command agreed on and applied, wherever the leader is; answers its encoded reply, within
     /// [`PROPOSE_DEADLINE`]. Commands of one caller that are proposed one after another keep their order.
-    fn propose(&self, command: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>>;
+    ///
+    /// For `patience`, which counts towards that deadline, it waits for others to share its entry of the log.
+    fn propose(
+        &self,
+        command: Vec<u8>,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>>;
 
     /// A ReadIndex at the leader: it proves its leadership *after* the question came. The question also goes
     /// to its [`OnConfirm`].
@@ -112,6 +118,18 @@ impl Proposer {
     /// # Errors
     /// [`ProposeError`].
     pub async fn propose(&self, command: &Command) -> Result<Reply, ProposeError> {
+        self.propose_within(command, Duration::ZERO).await
+    }
+
+    /// The same for a command that is in no hurry: it goes with the next that is, or once its `patience` is over.
+    ///
+    /// # Errors
+    /// [`ProposeError`].
+    pub async fn propose_within(
+        &self,
+        command: &Command,
+        patience: Duration,
+    ) -> Result<Reply, ProposeError> {
         let bytes =
             codec::encode(command).map_err(|error| ProposeError::NotTaken(error.to_string()))?;
         if bytes.len() > COMMAND_BYTES_MAX {
@@ -120,7 +138,7 @@ impl Proposer {
                 limit: COMMAND_BYTES_MAX,
             });
         }
-        let answered = self.consensus.propose(bytes).await?;
+        let answered = self.consensus.propose(bytes, patience).await?;
         codec::decode::<Reply, REPLY_BUDGET>(&answered)
             .map_err(|error| ProposeError::UnknownFate(format!("its reply is unreadable: {error}")))
     }

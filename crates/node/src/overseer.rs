@@ -388,7 +388,7 @@ mod tests {
     }
 
     impl Consensus for Stuck {
-        fn propose(&self, _: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
+        fn propose(&self, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
             self.waiting.fetch_add(1, Ordering::SeqCst);
             Box::pin(std::future::pending())
         }

@@ -181,7 +181,7 @@ async fn a_leader_without_a_quorum_confirms_nothing_and_says_what_became_of_comm
     let raft = &cluster.node(leader).raft;
     let one_after_another = (0..40).map(|number| async move {
         tokio::time::sleep(PROPOSE_DEADLINE / 40 * number).await;
-        let asked = Consensus::propose(raft, toy::batch("k", b"lost?"));
+        let asked = Consensus::propose(raft, toy::batch("k", b"lost?"), Duration::ZERO);
         tokio::time::timeout(2 * PROPOSE_DEADLINE, asked).await
     });
     for answered in futures::future::join_all(one_after_another).await {
@@ -380,6 +380,7 @@ async fn commands_that_arrive_together_share_entries_and_get_their_own_replies()
         waiting.push(Consensus::propose(
             raft,
             toy::batch(&format!("k{write}"), b"v"),
+            Duration::ZERO,
         ));
     }
     let replies = futures::future::join_all(waiting).await;
@@ -410,6 +411,7 @@ async fn the_largest_commands_pass_between_nodes() {
         waiting.push(Consensus::propose(
             raft,
             toy::batch(&format!("k{write}"), &largest),
+            Duration::ZERO,
         ));
     }
     for reply in futures::future::join_all(waiting).await {
@@ -427,7 +429,13 @@ async fn one_callers_commands_keep_their_order() {
     for node in [leader, follower] {
         let raft = &cluster.node(node).raft;
         let waiting: Vec<_> = (0..500)
-            .map(|write| Consensus::propose(raft, toy::batch("k", format!("{write}").as_bytes())))
+            .map(|write| {
+                Consensus::propose(
+                    raft,
+                    toy::batch("k", format!("{write}").as_bytes()),
+                    Duration::ZERO,
+                )
+            })
             .collect();
         let replies = futures::future::join_all(waiting).await;
         let counts: Vec<u64> = replies
@@ -464,7 +472,7 @@ async fn what_cannot_be_taken_is_refused_at_once() {
     );
     // More than the queue holds, queued without giving way: the rest is refused, what was taken is answered.
     let waiting: Vec<_> = (0..2000)
-        .map(|_| Consensus::propose(raft, vec![0; limit]))
+        .map(|_| Consensus::propose(raft, vec![0; limit], Duration::ZERO))
         .collect();
     let replies = futures::future::join_all(waiting).await;
     let refused = replies.iter().filter(|reply| reply.is_err()).count();

@@ -225,7 +225,7 @@ impl RaftNode {
     /// # Errors
     /// [`proposer::ProposeError`]: what was certainly not taken, and what has an unknown fate.
     pub async fn propose(&self, command: Vec<u8>) -> Result<Vec<u8>, proposer::ProposeError> {
-        self.shared.queue.submit(command).await
+        self.shared.queue.submit(command, Duration::ZERO).await
     }
 
     /// Stops the proposer and Raft. The store closes when its last handle is dropped.
@@ -280,8 +280,12 @@ impl RaftNode {
 }
 
 impl Consensus for RaftNode {
-    fn propose(&self, command: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
-        let reply = self.shared.queue.submit(command);
+    fn propose(
+        &self,
+        command: Vec<u8>,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
+        let reply = self.shared.queue.submit(command, patience);
         Box::pin(async move {
             reply.await.map_err(|error| match error {
                 proposer::ProposeError::UnknownFate(words) => ProposeError::UnknownFate(words),

@@ -1,6 +1,7 @@
 //! Turns commands into log entries: what arrives while a commit is under way becomes the next round.
 //!
-//! One round at a time, no waiting when idle: the queue that builds up during a commit *is* the batch. A round is up to
+//! One round at a time, begun as soon as a command has no patience left, and most have none: the queue that builds up
+//! during a commit *is* the batch. A round is up to
 //! [`ROUND_ENTRIES_MAX`] entries that share the flush on every node. A follower sends its rounds to the leader, whose
 //! proposer queues them like its own. A command ends in a reply, *certainly not taken*, or *unknown fate*; it is never
 //! sent again once it may have been taken: that is the caller's, for whom repeating is safe. It is answered within
@@ -97,6 +98,8 @@ struct Job {
     /// Came from another node: goes no further.
     forwarded: bool,
     queued_at: Instant,
+    /// So long it waits for a round to be begun by another.
+    patience: Duration,
     answer: oneshot::Sender<Reply>,
     _room: Room,
 }
@@ -133,8 +136,12 @@ impl Queue {
     }
 
     /// Queues a command, in the order of calls; the future is its reply.
-    pub(crate) fn submit(&self, command: Vec<u8>) -> impl Future<Output = Reply> + Send + use<> {
-        let queued = self.enqueue(ByteBuf::from(command), false);
+    pub(crate) fn submit(
+        &self,
+        command: Vec<u8>,
+        patience: Duration,
+    ) -> impl Future<Output = Reply> + Send + use<> {
+        let queued = self.enqueue(ByteBuf::from(command), false, patience);
         async move { queued?.await.unwrap_or_else(|_| Err(unanswered())) }
     }
 
@@ -145,7 +152,7 @@ impl Queue {
     ) -> impl Future<Output = Vec<Fate>> + Send + use<> {
         let queued: Vec<_> = commands
             .into_iter()
-            .map(|command| self.enqueue(command, true))
+            .map(|command| self.enqueue(command, true, Duration::ZERO))
             .collect();
         async move {
             let mut fates = Vec::with_capacity(queued.len());
@@ -168,6 +175,7 @@ impl Queue {
         &self,
         command: ByteBuf,
         forwarded: bool,
+        patience: Duration,
     ) -> Result<oneshot::Receiver<Reply>, ProposeError> {
         let bytes = command.len();
         if bytes > COMMAND_BYTES_MAX {
@@ -189,6 +197,7 @@ impl Queue {
             command,
             forwarded,
             queued_at: Instant::now(),
+            patience,
             answer,
             _room: room,
         };
@@ -254,10 +263,7 @@ impl Proposer {
         loop {
             if held.is_empty() {
                 tokio::select! {
-                    job = queue.recv() => match job {
-                        Some(job) => held.push_back(job),
-                        None => return,
-                    },
+                    () = gather(&mut queue, &mut held) => if held.is_empty() { return },
                     _ = self.stopping.wait_for(|stopping| *stopping) => break,
                 }
             }
@@ -432,6 +438,23 @@ impl Proposer {
     }
 }
 
+/// Takes jobs until the patience of one is over; none only where nobody can queue any more. Cancelling loses none.
+async fn gather(queue: &mut mpsc::Receiver<Job>, held: &mut VecDeque<Job>) {
+    let mut next = queue.recv().await;
+    let mut due = Instant::now() + TAKE_DEADLINE;
+    while let Some(job) = next {
+        due = due.min(job.queued_at + job.patience);
+        held.push_back(job);
+        // A timer, even one that is due, would wait for the next millisecond.
+        if due <= Instant::now() || held.len() == COMMANDS_PER_ENTRY_MAX {
+            return;
+        }
+        next = tokio::time::timeout_at(due, queue.recv())
+            .await
+            .unwrap_or_default();
+    }
+}
+
 /// When a round ends whatever became of it: `most` from now, or when its oldest command has to be answered.
 fn round_deadline<'j>(jobs: impl IntoIterator<Item = &'j Job>, most: Duration) -> Instant {
     let oldest = jobs.into_iter().map(|job| job.queued_at).min();
@@ -552,7 +575,7 @@ mod tests {
     use super::*;
 
     fn job(queue: &Queue, incoming: &mut Incoming) -> (Job, oneshot::Receiver<Reply>) {
-        let answered = queue.enqueue(ByteBuf::from(b"command".to_vec()), false);
+        let answered = queue.enqueue(ByteBuf::from(b"command".to_vec()), false, Duration::ZERO);
         (incoming.0.try_recv().unwrap(), answered.unwrap())
     }
 
@@ -577,12 +600,36 @@ mod tests {
         assert_eq!((held.len(), left(&held)), (1, COMMIT_DEADLINE));
     }
 
+    /// When a round begins and with how many, of commands that come at these ms with this patience.
+    async fn first_round(commands: &[(u64, u64)]) -> (u128, usize) {
+        let (queue, Incoming(mut incoming)) = Queue::new();
+        for &(at, patience) in commands {
+            let queue = queue.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_millis(at)).await;
+                queue.submit(vec![0], Duration::from_millis(patience)).await
+            });
+        }
+        let (begun, mut held) = (Instant::now(), VecDeque::new());
+        gather(&mut incoming, &mut held).await;
+        (begun.elapsed().as_millis(), held.len())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn patient_commands_share_a_round_and_hold_up_no_other() {
+        assert_eq!(first_round(&[(5, 0), (6, 0)]).await, (5, 1));
+        assert_eq!(first_round(&[(5, 50), (40, 50), (56, 50)]).await, (55, 2));
+        assert_eq!(first_round(&[(5, 50), (20, 0)]).await, (20, 2));
+    }
+
     #[tokio::test]
     async fn what_is_held_again_keeps_its_order() {
         let (queue, mut incoming) = Queue::new();
         let mut jobs = Vec::new();
         for number in 0..6_u8 {
-            let answered = queue.enqueue(ByteBuf::from(vec![number]), false).unwrap();
+            let answered = queue
+                .enqueue(ByteBuf::from(vec![number]), false, Duration::ZERO)
+                .unwrap();
             jobs.push((incoming.0.try_recv().unwrap(), answered));
         }
         let (jobs, _answers): (Vec<_>, Vec<_>) = jobs.into_iter().unzip();
@@ -598,7 +645,7 @@ mod tests {
     async fn a_command_that_is_dropped_has_an_unknown_fate() {
         let (queue, mut incoming) = Queue::new();
         let (reply, fates) = (
-            queue.submit(b"own".to_vec()),
+            queue.submit(b"own".to_vec(), Duration::ZERO),
             queue.take_forwarded(vec![ByteBuf::from(b"forwarded".to_vec())]),
         );
         while incoming.0.try_recv().is_ok() {}

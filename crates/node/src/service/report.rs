@@ -15,11 +15,10 @@ use std::time::Duration;
 use tollgate_core::command::{CloseSession, Command, Reply, Report, ReportReply};
 use tollgate_core::ids::SessionId;
 use tollgate_core::message::{EdgeMessage, NodeMessage, SessionAnswer};
+use tollgate_core::reporter::PATIENCE_MS;
 use tollgate_core::time::Mono;
 use tollgate_wire::quic::Framed;
 
-/// Between two moments at which the reports of all edges are proposed.
-const TOGETHER_MS: u64 = 10;
 /// Who reports again so soon after an answer has more to say than one report holds: that goes on at once.
 const MORE_MS: u64 = 100;
 
@@ -31,10 +30,7 @@ pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), 
     let mut answered_at = None;
     while let Some(message) = receive(&mut reader).await? {
         let answer = match message {
-            EdgeMessage::Report(report) => {
-                wait_for_others(answered_at).await;
-                settle(contact, report).await?
-            }
+            EdgeMessage::Report(report) => settle(contact, report, patience(answered_at)).await?,
             EdgeMessage::CloseSession { last_seq } => {
                 let Bound { boot, session } = contact.bound().await?;
                 let close = CloseSession {
@@ -72,16 +68,19 @@ pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), 
     Ok(())
 }
 
-/// Until the next moment at which reports are proposed, unless this edge is in the middle of many.
-async fn wait_for_others(answered_at: Option<Mono>) {
-    let now = clock::mono();
-    if answered_at.is_none_or(|at| now.since_ms(at) >= MORE_MS) {
-        let rest_ms = TOGETHER_MS - now.0 % TOGETHER_MS;
-        tokio::time::sleep(Duration::from_millis(rest_ms)).await;
+/// How long a report may wait for others: not at all where its edge is in the middle of many.
+fn patience(answered_at: Option<Mono>) -> Duration {
+    match answered_at {
+        Some(at) if clock::mono().since_ms(at) < MORE_MS => Duration::ZERO,
+        _ => Duration::from_millis(PATIENCE_MS),
     }
 }
 
-async fn settle(contact: &Contact, report: Report) -> Result<NodeMessage, Violation> {
+async fn settle(
+    contact: &Contact,
+    report: Report,
+    patience: Duration,
+) -> Result<NodeMessage, Violation> {
     let Some(bound) = contact.bound_for(report.boot).await? else {
         // What the ledger would say.
         return Ok(NodeMessage::Report(SessionAnswer {
@@ -102,7 +101,7 @@ async fn settle(contact: &Contact, report: Report) -> Result<NodeMessage, Violat
     match contact
         .service
         .proposer
-        .propose(&Command::Report(report))
+        .propose_within(&Command::Report(report), patience)
         .await
     {
         Ok(Reply::Report(reply)) => {

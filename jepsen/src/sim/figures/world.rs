@@ -13,14 +13,13 @@ use tollgate_core::command::{Command, Report};
 use tollgate_core::ids::{Boot, Units};
 use tollgate_core::issuer::Output;
 use tollgate_core::message::Route;
+use tollgate_core::reporter::PATIENCE_MS;
 use tollgate_core::time::Mono;
 
 /// How long a message takes.
 const DELAY_MS: (u64, u64) = (1, 5);
 /// Nodes that edges are connected to. One is the issuer; reports go through all.
-const NODES: u64 = 3;
-/// A node proposes what edges report at moments so far apart, each at its own (`crates/node/src/service/report.rs`).
-const REPORTS_MS: u64 = 10;
+const NODES: usize = 3;
 const SERVER_TICK_MS: u64 = 100;
 const EDGE_TICK_MS: u64 = 250;
 /// Pause between two looks of an edge while something waits.
@@ -86,6 +85,8 @@ pub(super) struct World {
     pub(super) clock: Option<Clock>,
     commit: Commit,
     log: Log,
+    /// When each node proposes the reports it has gathered. A real one sends them earlier with a position, and spares an entry.
+    reports_due: [u64; NODES],
     pub(super) traffic: Traffic,
     /// When the last message of each edge arrives, to and from the server, on each stream: they keep their order.
     arrivals: Vec<[[u64; Stream::COUNT]; 2]>,
@@ -117,6 +118,7 @@ impl World {
             clock: None,
             commit: setup.commit,
             log: Log::default(),
+            reports_due: [0; NODES],
             traffic: Traffic::default(),
             arrivals: vec![Default::default(); setup.edges],
             boots,
@@ -314,8 +316,11 @@ impl World {
                 need,
             } => Some(self.serve(|server| server.resolve(now, (boot, customer, lease_no, need)))),
             Wire::Report(report) => {
-                let apart = edge as u64 % NODES * REPORTS_MS / NODES;
-                let rest_ms = REPORTS_MS - (now + apart) % REPORTS_MS;
+                let due = &mut self.reports_due[edge % NODES];
+                if *due <= now {
+                    *due = now + PATIENCE_MS;
+                }
+                let rest_ms = *due - now;
                 self.after(rest_ms, Event::Report { edge, report });
                 None
             }
