@@ -28,6 +28,9 @@ pub struct Question {
     pub released: Vec<Slot>,
 }
 
+/// A node, and its wall clock when its process began: one may lead before it has a boot.
+pub type Process = (NodeId, LedgerTime);
+
 /// What the leader answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
@@ -39,6 +42,10 @@ pub struct Answer {
     pub time: LedgerTime,
     /// Slots that the node is to release, for one that has too few.
     pub release: Vec<Slot>,
+    /// Whose monotonic clock `received_mark` is of.
+    pub leader: Process,
+    /// When the leader took the question in, in ms; only the difference of two means something.
+    pub received_mark: u64,
 }
 
 /// Whether a node's state is that of the majority.

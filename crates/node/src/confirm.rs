@@ -3,19 +3,21 @@
 //! [`Confirmation`] answers "how old is what we know?"; [`run`] asks the leader every 250 ms, and at once when it
 //! changes. A proof counts from the moment *before* the question left, and only once its read index is applied
 //! here, so a node cut off with a minority cannot look fresh. Each question also tells the leader that this boot
-//! lives, and carries the digest that the last answer asked for ([`crate::agreement`]).
+//! lives, and carries the digest that the last answer asked for ([`crate::agreement`]). Proofs age by this node's clock: where
+//! the leader's shows that it stood still, they are void.
 
-use crate::agreement::{self, Answer, Question, Verdict};
+use crate::agreement::{self, Answer, Process, Question, Verdict};
 use crate::clock;
 use crate::consensus::{ConfirmError, Consensus, Standing};
 use crate::fatal::Fatal;
 use crate::handover::Handover;
 use crate::issuing::Input;
-use crate::machine::SharedLedger;
+use crate::machine::{AlarmCounts, SharedLedger};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
+use tollgate_core::drift::{DriftCheck, Marks, Stood};
 use tollgate_core::ids::Boot;
 use tollgate_core::share::CONFIRMATION_TTL_MS;
 use tollgate_core::time::{LedgerClock, LedgerTime, Mono, Received, Sent};
@@ -100,6 +102,41 @@ impl Confirmation {
         }
         proofs.push_back((sent, read_index));
     }
+
+    fn void(&self) {
+        let mut proofs = self.proofs.lock().unwrap_or_else(PoisonError::into_inner);
+        proofs.clear();
+    }
+}
+
+/// This node's monotonic clock beside that of the leader which answered last.
+#[derive(Default)]
+struct Clocks {
+    leader: Option<Process>,
+    drift: DriftCheck,
+    stood: Option<Stood>,
+}
+
+impl Clocks {
+    /// Whose clock stood still since the answer before. The alarm is raised once for answers in a row that tell the same.
+    fn compare(&mut self, leader: Process, marks: Marks, alarms: &AlarmCounts) -> Option<Stood> {
+        if self.leader.replace(leader) != Some(leader) {
+            self.drift = DriftCheck::default();
+        }
+        let before = std::mem::replace(&mut self.stood, self.drift.compare(marks));
+        if let Some(stood) = self.stood.filter(|stood| Some(*stood) != before) {
+            alarms.note_clock();
+            let whose = match stood {
+                Stood::This => "this node's",
+                Stood::Other => "the leader's",
+            };
+            tracing::error!(
+                leader = %leader.0,
+                "{whose} monotonic clock fell behind the other by more than 1 %: do not pause machines, nor slew their clocks so fast"
+            );
+        }
+        self.stood
+    }
 }
 
 /// Waits until `look` finds something in the replica: it looks now, and once more whenever `applied` moves on.
@@ -180,6 +217,7 @@ pub async fn run(
     let mut standing = consensus.standing();
     let mut given_up = handover.standing();
     let mut point: Option<u64> = None;
+    let mut clocks = Clocks::default();
     loop {
         let digest =
             point.and_then(|index| ledger.read().digest_at(index).map(|digest| (index, digest)));
@@ -220,6 +258,16 @@ pub async fn run(
                             return;
                         }
                         Ok(answer) => {
+                            let marks = Marks {
+                                sent: sent.0,
+                                received: Mono(answer.received_mark),
+                                answered: received.0,
+                            };
+                            if clocks.compare(answer.leader, marks, ledger.alarms())
+                                == Some(Stood::This)
+                            {
+                                confirmation.void();
+                            }
                             confirmation.hear_time(received, answer.time);
                             point = answer.point.or(point);
                             if !answer.release.is_empty() {
@@ -251,6 +299,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::consensus::{Confirmed, ProposeError};
     use futures::future::BoxFuture;
+    use tollgate_core::ids::{Incarnation, NodeId};
 
     #[test]
     fn a_proof_counts_once_its_index_is_applied_and_until_it_is_too_old() {
@@ -313,6 +362,71 @@ pub(crate) mod tests {
         assert!(error.to_string().contains("is behind"), "{error}");
         let error = catch_up(&Agreed(None, receiver)).await.unwrap_err();
         assert!(error.to_string().contains("no leader is known"), "{error}");
+    }
+
+    /// Leaders that answer in turn: which, and how many ms its clock is ahead of this machine's. Then none does.
+    struct Scripted(Mutex<VecDeque<(u64, u64)>>, watch::Sender<Standing>);
+
+    impl Consensus for Scripted {
+        fn propose(&self, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
+            Box::pin(std::future::pending())
+        }
+        fn confirm(&self, _: Vec<u8>) -> BoxFuture<'_, Result<Confirmed, ConfirmError>> {
+            let Some((leader, ahead_ms)) = self.0.lock().unwrap().pop_front() else {
+                return Box::pin(std::future::pending());
+            };
+            // Paused time does not move the node's clock, and questions of one millisecond are not compared.
+            std::thread::sleep(Duration::from_millis(1));
+            let answer = Answer {
+                point: None,
+                verdict: Verdict::Same,
+                time: LedgerTime(0),
+                release: Vec::new(),
+                leader: (NodeId(leader), LedgerTime(0)),
+                received_mark: clock::mono().0 + ahead_ms,
+            };
+            let (read_index, answer) = (1, codec::encode(&answer).unwrap());
+            Box::pin(std::future::ready(Ok(Confirmed { read_index, answer })))
+        }
+        fn standing(&self) -> watch::Receiver<Standing> {
+            self.1.subscribe()
+        }
+        fn applied(&self) -> watch::Receiver<Option<u64>> {
+            watch::channel(Some(1)).1
+        }
+    }
+
+    /// Whether a node has a proof after these answers, and how many alarms it raised.
+    async fn after(answers: &[(u64, u64)]) -> (bool, u64) {
+        let answers = Mutex::new(answers.iter().copied().collect());
+        let leaders = Arc::new(Scripted(answers, watch::Sender::default()));
+        let confirmation = Confirmation::new(leaders.applied());
+        let ledger = SharedLedger::new(Incarnation(1));
+        let issuer = (Handover::default(), mpsc::channel(1).0);
+        let asks = run(
+            confirmation.clone(),
+            leaders,
+            ledger.clone(),
+            Boot(1),
+            issuer,
+            Fatal::default(),
+        );
+        tokio::time::timeout(10 * CONFIRM_INTERVAL, asks)
+            .await
+            .unwrap_err();
+        let alarms = ledger.alarms().all().map(|(_, count)| count).sum();
+        (confirmation.newest().is_some(), alarms)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_whose_clock_stood_still_has_no_proof_until_it_runs_again() {
+        const HOUR: u64 = 3_600_000;
+        assert_eq!(after(&[(2, 0), (2, 0)]).await, (true, 0));
+        assert_eq!(after(&[(2, 0), (2, HOUR)]).await, (false, 1));
+        assert_eq!(after(&[(2, 0), (2, HOUR), (2, 2 * HOUR)]).await, (false, 1));
+        assert_eq!(after(&[(2, 0), (2, HOUR), (2, HOUR)]).await, (true, 1));
+        let another_leader = [(2, 0), (3, HOUR)];
+        assert_eq!(after(&another_leader).await, (true, 0));
     }
 
     #[tokio::test]

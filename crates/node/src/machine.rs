@@ -51,7 +51,7 @@ pub const ALARM_KINDS: [&str; 8] = [
     "crowded",
 ];
 
-/// Raised by [`crate::overseer`], not by the ledger.
+/// Raised by [`crate::overseer`] and [`crate::confirm`], not by the ledger.
 const CLOCK: usize = 5;
 
 fn kind(alarm: &Alarm) -> usize {
@@ -79,7 +79,7 @@ impl AlarmCounts {
         tracing::warn!(?alarm, "alarm of the ledger");
     }
 
-    /// A voter's wall clock deviates from the majority's, or no majority of clocks agrees.
+    /// A voter's wall clock deviates from the majority's, no majority of clocks agrees, or a monotonic clock stood still.
     pub(crate) fn note_clock(&self) {
         self.counts[CLOCK].fetch_add(1, Ordering::Relaxed);
     }

@@ -56,6 +56,8 @@ const QUESTION_BUDGET: usize = codec::budget(agreement::BYTES_MAX);
 /// See the module's text.
 pub struct Overseer {
     node: NodeId,
+    /// See [`agreement::Process`].
+    begun: LedgerTime,
     ledger: SharedLedger,
     fatal: Fatal,
     state: Mutex<State>,
@@ -109,6 +111,7 @@ impl Overseer {
         };
         Self {
             node,
+            begun: clock::wall(),
             ledger,
             fatal,
             state: Mutex::new(state),
@@ -132,6 +135,8 @@ impl Overseer {
                     verdict: Verdict::Same,
                     time: self.ledger_time(),
                     release: Vec::new(),
+                    leader: (self.node, self.begun),
+                    received_mark: at.0.0,
                 }
             }
         };
@@ -165,6 +170,8 @@ impl Overseer {
         } = &mut *state;
         Answer {
             point: agreement.point(),
+            leader: (self.node, self.begun),
+            received_mark: at.0.0,
             verdict,
             release: surplus.get(&from).into_iter().flatten().copied().collect(),
             time: guarded.read(clock::mono(), clock::wall(), voters).time,
