@@ -14,9 +14,11 @@ use std::process::ExitCode;
 /// Chooses what is logged, in the syntax of `tracing`'s filters.
 const LOG_VARIABLE: &str = "TOLLGATE_LOG";
 
-/// What is logged when nothing is chosen: rare events of ours, and only trouble of what we build on. Of heartbeats that
-/// fail the node tells once, where openraft would a dozen times a second.
-const LOG_DEFAULT: &str = "info,openraft=warn,openraft::core::heartbeat=error,quinn=warn,sled=warn";
+/// What is logged when nothing is chosen: rare events of ours, and only trouble of what we build on.
+const LOG_DEFAULT: &str = "info,openraft=warn,quinn=warn,sled=warn";
+
+/// Holds unless its target is named: of heartbeats that fail the node tells once, openraft a dozen times a second.
+const LOG_QUIET: &str = "openraft::core::heartbeat=error";
 
 /// Does what the command line says; the exit codes are those of [`Exit`].
 #[must_use]
@@ -24,7 +26,7 @@ pub fn main() -> ExitCode {
     let cli = parse(std::env::args_os().collect());
     let filter = std::env::var(LOG_VARIABLE).unwrap_or_else(|_| LOG_DEFAULT.to_owned());
     tracing_subscriber::fmt()
-        .with_env_filter(filter)
+        .with_env_filter(format!("{LOG_QUIET},{filter}"))
         .with_ansi(output::is_coloured(
             cli.color,
             std::io::stderr().is_terminal(),
