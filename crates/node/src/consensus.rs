@@ -79,7 +79,7 @@ pub trait Consensus: Send + Sync + 'static {
     /// Has a command agreed on and applied, wherever the leader is; answers its encoded reply, within
     /// [`PROPOSE_DEADLINE`]. Commands of one caller that are proposed one after another keep their order.
     ///
-    /// For `patience`, which counts towards that deadline, it waits for others to share its entry of the log.
+    /// For `patience`, which counts towards that deadline and is to be far below it, it waits for others to share its entry of the log.
     fn propose(
         &self,
         command: Vec<u8>,

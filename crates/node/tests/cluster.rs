@@ -451,6 +451,20 @@ async fn one_callers_commands_keep_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_patient_command_that_stays_alone_is_applied_after_its_patience() {
+    let cluster = Cluster::start(1, settings()).await;
+    cluster.leader_among(&[1]).await;
+    cluster.write(1, "k", "v").await;
+    let (begun, patience) = (std::time::Instant::now(), Duration::from_millis(200));
+    let command = toy::batch("k", b"later");
+    Consensus::propose(&cluster.node(1).raft, command, patience)
+        .await
+        .unwrap();
+    assert!(begun.elapsed() >= patience);
+    assert_eq!(cluster.cell(1, "k").unwrap(), b"later");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_cannot_be_taken_is_refused_at_once() {
     let cluster = Cluster::start(1, settings()).await;
     cluster.leader_among(&[1]).await;

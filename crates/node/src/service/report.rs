@@ -30,7 +30,9 @@ pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), 
     let mut answered_at = None;
     while let Some(message) = receive(&mut reader).await? {
         let answer = match message {
-            EdgeMessage::Report(report) => settle(contact, report, patience(answered_at)).await?,
+            EdgeMessage::Report(report) => {
+                settle(contact, report, patience(clock::mono(), answered_at)).await?
+            }
             EdgeMessage::CloseSession { last_seq } => {
                 let Bound { boot, session } = contact.bound().await?;
                 let close = CloseSession {
@@ -69,9 +71,9 @@ pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), 
 }
 
 /// How long a report may wait for others: not at all where its edge is in the middle of many.
-fn patience(answered_at: Option<Mono>) -> Duration {
+fn patience(now: Mono, answered_at: Option<Mono>) -> Duration {
     match answered_at {
-        Some(at) if clock::mono().since_ms(at) < MORE_MS => Duration::ZERO,
+        Some(at) if now.since_ms(at) < MORE_MS => Duration::ZERO,
         _ => Duration::from_millis(PATIENCE_MS),
     }
 }
@@ -137,5 +139,19 @@ pub(super) fn unavailable(
                 "the ledger's answer does not fit".into(),
             ))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_waits_for_others_unless_its_edge_has_many() {
+        let ms = |answered_at| patience(Mono(1000), answered_at).as_millis();
+        assert_eq!(
+            [None, Some(Mono(900)), Some(Mono(901))].map(ms),
+            [50, 50, 0]
+        );
     }
 }
