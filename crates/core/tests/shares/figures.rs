@@ -177,6 +177,8 @@ fn takeover(seed: u64, lost_edge: bool) -> (Vec<Passed>, Time) {
         // Its session stays open, and nobody can say what it held.
         world.edges[4].paused_until = Time::MAX;
     }
+    let tally = |edge: &Edge| (edge.tally.passed, edge.tally.refused);
+    let before: Vec<Passed> = world.edges.iter().map(tally).collect();
     world.nodes[0].is_up = false;
     world.run(world.now + 600 * MS);
     world.assign(1);
@@ -184,8 +186,6 @@ fn takeover(seed: u64, lost_edge: bool) -> (Vec<Passed>, Time) {
     world.demand(3, 10 * 3600);
     let mut took = None;
     let passed = {
-        let tally = |edge: &Edge| (edge.tally.passed, edge.tally.refused);
-        let before: Vec<Passed> = world.edges.iter().map(tally).collect();
         while world.now < begins + 10 * SECOND {
             world.run(world.now + 5 * MS);
             let now = world.edges[3].clock.read(world.now);
