@@ -144,9 +144,9 @@ pub(super) struct RecallState {
     sent_at: Option<Mono>,
     /// The pause after one that brought nothing; doubles.
     pause_ms: u64,
-    /// Whether units were granted since the newest went out, or reached their edge after it did: an edge may
-    /// hold them idle, so nobody may be refused before the next.
-    granted_since: bool,
+    /// Whether units were granted since the newest went out, reached their edge after it did, or a new node still
+    /// missed an edge then: one may hold units idle, so nobody may be refused before the next.
+    missed_units: bool,
     /// Whom the newest spared, and whether what that edge holds is known all the same: the one before asked it,
     /// and nothing was granted since, nor had it units in hand then.
     spared: Option<(Boot, bool)>,
@@ -178,13 +178,13 @@ impl RecallState {
     pub(super) fn has_news(&self, waiting: Boot) -> bool {
         let another = |(spared, is_known): (Boot, bool)| spared != waiting && !is_known;
         self.sent_at.is_none()
-            || self.granted_since
+            || self.missed_units
             || (self.spared.is_some_and(another) && !crate::planted::spared_edge_never_asked())
     }
 
     /// An edge may have units that the newest does not know of: nobody is refused before the next.
     pub(super) fn note_unknown_units(&mut self) {
-        self.granted_since = true;
+        self.missed_units = true;
     }
 
     /// Recalls from these edges, all but the one that waits.
@@ -197,10 +197,10 @@ impl RecallState {
     ) {
         let was_asked = self.spared.is_some_and(|(spared, _)| spared != waiting);
         let had_in_hand = std::mem::take(&mut self.in_hand).contains(&waiting);
-        let is_known = was_asked && !self.granted_since && !had_in_hand;
+        let is_known = was_asked && !self.missed_units && !had_in_hand;
         self.spared = Some((waiting, is_known));
         self.sent_at = Some(now);
-        self.granted_since = false;
+        self.missed_units = false;
         self.soon = false;
         self.number = number;
         self.open = Some(OpenRecall {
@@ -588,7 +588,7 @@ impl Book {
                 row.waiting_since = None;
             }
             self.moved_at = now;
-            self.recall.granted_since = true;
+            self.recall.missed_units = true;
             granted = granted.saturating_add(units);
             served.push(boot);
             self.note_want(boot);
