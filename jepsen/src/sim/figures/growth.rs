@@ -12,6 +12,8 @@ const QUOTA: Units = 1_000_000_000_000;
 
 /// How long a load is measured once it has settled.
 const MEASURED_MS: u64 = 30_000;
+/// Two clusters are measured so often, in turns: what else the machine does meets both alike.
+const TURNS: u64 = 20;
 
 /// Accounts of one issuer that one edge uses: the most are those of an edge with 10,000, in the smallest cluster of three …
 pub(super) const HOT: [usize; 5] = [1, 10, 100, 1000, 3334];
@@ -23,7 +25,7 @@ const HOT_SETTLE_MS: u64 = 15_000;
 /// Messages of an edge and an issuer, both ways.
 const MESSAGES_MAX: u64 = 4;
 
-/// Runs `per_second` checks, each by an edge and of a caller that `draw` tells.
+/// Runs `per_second` checks, each by an edge and of a caller that `draw` tells; none is refused.
 fn load(
     world: &mut World,
     lasts_ms: u64,
@@ -41,9 +43,11 @@ fn load(
         }
         world.run_until(world.now + 1);
     }
+    let tally = world.tally();
+    assert_eq!(tally.refused + tally.given_up, 0, "{tally:?}");
 }
 
-/// What a load leads to once it has settled, and no check is refused.
+/// What a load leads to once it has settled.
 fn settled(
     world: &mut World,
     settle_ms: u64,
@@ -53,8 +57,6 @@ fn settled(
     load(world, settle_ms, per_second, &mut draw);
     let before = world.traffic;
     load(world, MEASURED_MS, per_second, &mut draw);
-    let tally = world.tally();
-    assert_eq!(tally.refused + tally.given_up, 0, "{tally:?}");
     world.traffic - before
 }
 
@@ -151,7 +153,8 @@ const ENTRIES_MAX: u64 = 500;
 const ENTRIES_GROWTH_MAX: Growth = Growth(150);
 const WORK_GROWTH_MAX: Growth = Growth(1200);
 
-fn edges(edges: usize, clock: Option<Clock>) -> Traffic {
+/// A cluster that has settled with so many edges.
+fn edges(edges: usize, clock: Option<Clock>) -> World {
     let setup = Setup {
         edges,
         callers: CUSTOMERS,
@@ -161,17 +164,29 @@ fn edges(edges: usize, clock: Option<Clock>) -> Traffic {
     };
     let mut world = World::new(1, setup);
     world.clock = clock;
-    let checks = EDGE_PER_SECOND * edges as u64;
-    settled(&mut world, EDGES_SETTLE_MS, checks, |world| {
+    edges_load(&mut world, EDGES_SETTLE_MS);
+    world.traffic = Traffic::default();
+    world
+}
+
+fn edges_load(world: &mut World, lasts_ms: u64) {
+    let edges = world.edges.len();
+    load(world, lasts_ms, EDGE_PER_SECOND * edges as u64, |world| {
         let edge = world.rng.index(edges);
         let first = edge * CUSTOMERS_OF_EDGE % CUSTOMERS;
         (edge, first + world.rng.index(CUSTOMERS_OF_EDGE))
-    })
+    });
 }
 
 /// Log entries of many edges, and how much more ten times the edges cost.
 pub(super) fn many_edges(clock: Option<Clock>) -> [Figure; 2] {
-    let (few, many) = (edges(EDGES / 10, clock), edges(EDGES, clock));
+    let mut worlds = [EDGES / 10, EDGES].map(|number| edges(number, clock));
+    for _ in 0..TURNS {
+        for world in &mut worlds {
+            edges_load(world, MEASURED_MS / TURNS);
+        }
+    }
+    let [few, many] = worlds.map(|world| world.traffic);
     let busier = busier(clock, few, many);
     let entries = Growth::of(few, many, |traffic| traffic.entries);
     let work = [
@@ -219,8 +234,6 @@ const REST_MS: u64 = 60_000;
 /// So long after that what they had is back in the ledger and their books rest: two rounds of an issuer, which looks after
 /// 2,500 such accounts a second at least.
 const IDLE_SETTLE_MS: u64 = 900_000;
-/// Both clusters are measured so often, in turns: what else the machine does meets both alike.
-const IDLE_TURNS: u64 = 20;
 
 const IDLE_GROWTH_MAX: Growth = Growth(110);
 
@@ -267,7 +280,7 @@ fn idle(idle: usize, clock: Option<Clock>) -> World {
 /// Whether accounts that are idle cost anything.
 pub(super) fn idle_accounts(clock: Option<Clock>) -> Figure {
     let mut worlds = IDLE.map(|callers| idle(callers, clock));
-    for _ in 0..IDLE_TURNS {
+    for _ in 0..TURNS {
         for world in &mut worlds {
             settled(world, 0, ACTIVE_PER_SECOND, active);
         }
@@ -282,7 +295,7 @@ pub(super) fn idle_accounts(clock: Option<Clock>) -> Figure {
     ];
     let [messages, lines, entries, commands] = work;
     let times = clock.map_or_else(String::new, |_| {
-        let [few, many] = [few, many].map(|traffic| traffic.busy_ns / (IDLE_TURNS * MEASURED_MS));
+        let [few, many] = [few, many].map(|traffic| traffic.busy_ns / (TURNS * MEASURED_MS));
         format!("; {many} µs a second against {few}")
     });
     Figure {
@@ -291,8 +304,8 @@ pub(super) fn idle_accounts(clock: Option<Clock>) -> Figure {
              messages {messages}, lines in them {lines}, commands applied {commands}{} (each at most {IDLE_GROWTH_MAX}){times}",
             IDLE[1],
             IDLE[0],
-            per_second(many.entries / IDLE_TURNS),
-            per_second(few.entries / IDLE_TURNS),
+            per_second(many.entries / TURNS),
+            per_second(few.entries / TURNS),
             in_words(busier),
         ),
         is_met: work
