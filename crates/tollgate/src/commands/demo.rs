@@ -198,7 +198,7 @@ impl Play {
         let hasty_since = Instant::now();
         self.load(self.story.hasty, HASTY_CONNECTIONS, HASTY_PER_SECOND);
         self.tell(format!(
-            "another customer comes {HASTY_PER_SECOND} times a second where {} are allowed, and {} a day",
+            "another customer comes up to {HASTY_PER_SECOND} times a second where {} are allowed, and {} a day",
             story::PACE,
             story::WINDOWS[0].1
         ));
