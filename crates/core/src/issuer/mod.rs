@@ -12,6 +12,7 @@ mod deposed;
 mod holdings;
 mod news;
 mod release;
+mod rounds;
 mod serve;
 
 pub use holdings::Holdings;
@@ -32,7 +33,7 @@ use book::{Book, Opening};
 use books::Books;
 use deposed::Deposed;
 use news::News;
-use serve::Rounds;
+use rounds::Rounds;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
@@ -86,7 +87,7 @@ pub struct Counts {
     pub held_dropped: u64,
     /// Lines that stated more surrendered than can have been their edge's.
     pub overstated: u64,
-    /// What looking after books took: how often something kept of an edge was looked at.
+    /// What looking after books took: how often one at rest, or something kept of an edge, was looked at.
     pub looked_at: u64,
 }
 
@@ -384,7 +385,10 @@ impl Issuer {
     pub fn handle_timeout(&mut self, now: Mono, ledger: &Ledger) {
         self.take_back_released(now);
         self.handle_applied(now, ledger);
-        for account in self.next_to_care_for(ledger) {
+        let looked_at = &mut self.counts.looked_at;
+        let at_rest = self.rounds.next_at_rest(&self.slots, ledger, looked_at);
+        let in_use = self.rounds.next_in_use(&self.slots);
+        for account in at_rest.into_iter().chain(in_use) {
             self.care(now, ledger, &account);
         }
         self.forget_numbers(ledger);

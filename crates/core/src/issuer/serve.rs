@@ -4,15 +4,15 @@
 //! [`Issuer::care`] runs by time. The book keeps the invariant whatever is decided here.
 
 use super::book::{Book, Row};
-use super::books::{Books, ByAccount};
-use super::{CONNECTING_MS, Issuer, Output, SlotBook};
+use super::rounds::CARE_SLICE;
+use super::{CONNECTING_MS, Issuer, Output};
 use crate::account::AccountId;
 use crate::ids::{Boot, Slot, Units};
 use crate::ledger::windows::WindowState;
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::message::{AnswerLine, LeaseState, Recall};
 use crate::time::Mono;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 /// Below this limit nothing is acquired ahead: only what is leased at once.
@@ -32,20 +32,6 @@ const POOL_IDLE_MS: u64 = 10_000;
 const RETURN_EVERY_MS: u64 = 1000;
 /// A row whose edge is neither connected nor heard of for this long is dropped.
 const ROW_SILENT_MS: u64 = 600_000;
-/// What one [`Issuer::handle_timeout`] looks at beyond accounts that are busy: so many accounts in use, each counted once for
-/// everything it keeps of an edge, and so many numbers of edges. The last account and the last slot may exceed it.
-const CARE_SLICE: usize = 512;
-/// The same of books at rest, unless the last look found work among them: windows end for many at once.
-const REST_SLICE: usize = 32;
-
-/// How far the rounds over all books have come: the last account looked at of each.
-#[derive(Default)]
-pub(super) struct Rounds {
-    in_use: Option<(Slot, AccountId)>,
-    at_rest: Option<(Slot, AccountId)>,
-    /// See [`REST_SLICE`].
-    found_at_rest: bool,
-}
 
 /// Whether an answer ends a wait without units.
 pub(super) fn is_refusal(state: LeaseState) -> bool {
@@ -352,38 +338,6 @@ impl Issuer {
         })
     }
 
-    /// The next slice of accounts to look after, round and round.
-    pub(super) fn next_to_care_for(&mut self, ledger: &Ledger) -> Vec<AccountId> {
-        let Rounds {
-            in_use,
-            at_rest,
-            found_at_rest,
-        } = &mut self.rounds;
-        let mut next = Vec::new();
-        let slice = if *found_at_rest {
-            CARE_SLICE
-        } else {
-            REST_SLICE
-        };
-        let fenced = |boot: &Boot| ledger.edge_boot(*boot) == EdgeBoot::Fenced;
-        visit_slice(
-            &self.slots,
-            Books::at_rest,
-            at_rest,
-            slice,
-            |account, book| {
-                let is_over = ledger.window_state(account) == WindowState::Over;
-                if is_over || book.former_boots().any(fenced) {
-                    next.push(account.clone());
-                }
-            },
-        );
-        *found_at_rest = !next.is_empty();
-        let take = |account: &AccountId, _: &Book| next.push(account.clone());
-        visit_slice(&self.slots, Books::in_use, in_use, CARE_SLICE, take);
-        next
-    }
-
     /// Looks after an account: forgets it once its window is over, drops rows of fenced and of long silent edges,
     /// returns an idle pool, lays its book to rest.
     pub(super) fn care(&mut self, now: Mono, ledger: &Ledger, account: &AccountId) {
@@ -433,6 +387,7 @@ impl Issuer {
             self.idle_pools.insert(account.clone());
         } else if book.is_unused() {
             slot_book.accounts.lay_to_rest(account);
+            self.rounds.note_rest(ledger, account);
         }
         self.note_busy(slot, account);
     }
@@ -473,32 +428,6 @@ impl Issuer {
                 book.return_pool(now);
                 self.propose(slot, &account);
                 self.note_busy(slot, &account);
-            }
-        }
-    }
-}
-
-/// Visits the next `slice` of one `part` of all slots' books, after the `last` one visited; `None` begins a round.
-fn visit_slice(
-    slots: &BTreeMap<Slot, SlotBook>,
-    part: impl Fn(&Books) -> &ByAccount,
-    last: &mut Option<(Slot, AccountId)>,
-    slice: usize,
-    mut visit: impl FnMut(&AccountId, &Book),
-) {
-    let (first, mut after) = match last.take() {
-        Some((slot, account)) => (Bound::Included(slot), Some(account)),
-        None => (Bound::Unbounded, None),
-    };
-    let mut looked_at = 0_usize;
-    for (slot, slot_book) in slots.range((first, Bound::Unbounded)) {
-        let from = after.take().map_or(Bound::Unbounded, Bound::Excluded);
-        for (account, book) in part(&slot_book.accounts).range((from, Bound::Unbounded)) {
-            visit(account, book);
-            looked_at = looked_at.saturating_add(book.kept_of_boots().max(1));
-            if looked_at >= slice {
-                *last = Some((*slot, account.clone()));
-                return;
             }
         }
     }

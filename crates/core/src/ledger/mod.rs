@@ -335,6 +335,12 @@ impl Ledger {
         }
     }
 
+    /// Of how many boots [`Self::edge_boot`] says that they are fenced. None comes back, so the same number means the same ones.
+    pub(crate) fn boots_fenced(&self) -> u64 {
+        let live = self.sessions.open() as u64;
+        self.meta.last_boot.0.saturating_sub(live)
+    }
+
     /// Log index of the newest change of the slot table.
     #[must_use]
     pub fn routes_index(&self) -> u64 {

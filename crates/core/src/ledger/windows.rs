@@ -99,6 +99,13 @@ impl Ledger {
         }
     }
 
+    /// From when on [`Self::window_state`] says that it is over, by the calendar of now.
+    pub(crate) fn window_over_at(&self, account: &AccountId) -> LedgerTime {
+        let end = self.accounts.get(account).map(|row| row.ends_at);
+        let end = end.or_else(|| Some(self.catalog.span(account)?.end));
+        end.map_or(LedgerTime(0), |end| end.plus_ms(LATE_MS))
+    }
+
     /// Makes the row of an account, if a window of its owner's calendar has its name and there is room.
     pub(super) fn make_row(&mut self, account: &AccountId) -> bool {
         if !self.has_room_for(account) {
