@@ -10,8 +10,8 @@ use tollgate_core::command::Command;
 const ROUND_ENTRIES_MAX: usize = 12;
 const COMMANDS_PER_ENTRY_MAX: usize = 8192;
 const ENTRY_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of a command, or of a line in one, beside the names in it: as the core counts them, never less than they are.
-const LINE_BYTES: usize = 32;
+/// What an entry has before each command, at most.
+const LENGTH_BYTES: usize = 3;
 
 /// What is asked of the ledger, by an edge or by the issuer.
 pub(super) type Proposal = (Option<usize>, Command);
@@ -60,24 +60,9 @@ impl Log {
     }
 }
 
+/// As a node encodes it (`crates/wire/src/codec.rs`, which would bring all of QUIC into the simulator's build).
 fn bytes_of(command: &Command) -> usize {
-    let lines: usize = match command {
-        Command::Position(position) => {
-            let names = position.lines.iter().map(|line| line.account.as_str());
-            names.map(|name| name.len() + LINE_BYTES).sum()
-        }
-        Command::Report(report) => {
-            let spent = report.spent.iter().map(|line| line.account.as_str().len());
-            let usage = report.usage.iter().map(|line| {
-                let names = [&line.license, &line.key, &line.meter];
-                names.into_iter().map(|name| name.as_str().len()).sum()
-            });
-            spent
-                .chain(usage)
-                .map(|names: usize| names + LINE_BYTES)
-                .sum()
-        }
-        _ => 0,
-    };
-    LINE_BYTES + lines
+    let config = bincode::config::standard();
+    let bytes = bincode::serde::encode_into_std_write(command, &mut std::io::sink(), config);
+    LENGTH_BYTES + bytes.expect("every command can be encoded")
 }
