@@ -20,7 +20,7 @@ use crate::admin::{PATIENCE, add_customers, applied, settled};
 use crate::load::cpu_seconds;
 
 /// Edges where no number is given: two cores carry so many beside the nodes.
-pub(crate) const EDGES: usize = 750;
+pub(crate) const EDGES: usize = 500;
 /// Customers in all …
 const CUSTOMERS: usize = 100;
 /// … and those that one edge meets: each account is shared by a tenth of the edges.

@@ -27,7 +27,7 @@ const REPEAT_MS_MAX: u64 = 4000;
 
 /// So long a report may wait at a node for others to share its entry of the log. What a node of the largest cluster
 /// gathers in this time about fills one, so that a longer wait would spare it nothing.
-pub const PATIENCE_MS: u64 = 50;
+pub const PATIENCE_MS: u64 = 100;
 
 // Else edges would repeat what is only waiting.
 const _: () = assert!(PATIENCE_MS * 2 < REPEAT_MS);

@@ -151,7 +151,7 @@ mod tests {
         let ms = |answered_at| patience(Mono(1000), answered_at).as_millis();
         assert_eq!(
             [None, Some(Mono(900)), Some(Mono(901))].map(ms),
-            [50, 50, 0]
+            [100, 100, 0]
         );
     }
 }
