@@ -1,14 +1,18 @@
 //! The peer across a network: a Redis on this machine, asked for one `INCR` at a time, as whoever counts there asks.
 //!
 //! Twice: with both ends on one processor, and on two, where each answer has to wake a processor that sleeps. The goal is
-//! judged by the faster. Refuses to guess: without `redis-server` there is a reason instead of a number.
+//! judged by the faster, and by the round trip that it names (docs/decisions/0015-the-round-trip-to-redis.md).
+//! Refuses to guess: without `redis-server` there is a reason instead of a number.
 
-use crate::{CHECK, GOAL_REDIS, PRINCIPALS, ROUND, Work, edge};
+use crate::maps::Immutable;
+use crate::principal::{NoClock, Node};
+use crate::{BARE, CHECK, GOAL_REDIS, Named, PRINCIPALS, ROUND, Work, case, edge};
 use rustix::process::Pid;
 use rustix::thread::{CpuSet, sched_setaffinity};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tollgate_benches::goals::Goals;
 use tollgate_benches::rounds::thread_cpu_ns;
@@ -22,6 +26,18 @@ const COMMANDS: u32 = 5000;
 const PARTS: usize = 12;
 const ROUNDS: usize = 9;
 const START_DEADLINE: Duration = Duration::from_secs(10);
+/// The fastest round trip that had been seen when the goal was set, on another machine.
+const NAMED_NS: f64 = 39_000.0;
+
+/// The check, and two that do less: they tell what this machine allows.
+const IN_MEMORY: [Named; 3] = [
+    (CHECK, case!(edge::Check)),
+    (
+        "model: immutable map, no clock",
+        case!(Immutable<Arc<Node>, NoClock>),
+    ),
+    BARE,
+];
 
 /// The table; whether the goal is met.
 pub(crate) fn print() -> bool {
@@ -30,14 +46,19 @@ pub(crate) fn print() -> bool {
         "medians of {ROUNDS} rounds in turns; {PRINCIPALS} callers, thread-CPU; Redis: wall time, one connection, {COMMANDS} `INCR` a round"
     );
     let mut goals = Goals::default();
-    let what = "times as fast as a round trip to Redis";
+    let what = "times as fast as a round trip to this Redis";
     match measure() {
-        Ok([cold_ns, check_ns, near_ns, apart_ns]) => {
-            println!("{CHECK:36} {check_ns:9.0} ns");
-            println!("{:36} {cold_ns:9.0} ns", "… in the first part of its turn");
+        Ok([near_ns, apart_ns, in_memory @ ..]) => {
             println!("{:36} {near_ns:9.0} ns", "INCR, both on one processor");
             println!("{:36} {apart_ns:9.0} ns", "INCR, a processor each");
-            goals.at_least(what, GOAL_REDIS, near_ns.min(apart_ns) / check_ns);
+            let redis_ns = near_ns.min(apart_ns);
+            for ((name, _), ns) in IN_MEMORY.iter().zip(in_memory) {
+                println!("{name:36} {ns:9.0} ns {:5.0} times as fast", redis_ns / ns);
+            }
+            let [check_ns, ..] = in_memory;
+            let named = format!("times as fast as a round trip of {NAMED_NS} ns");
+            goals.at_least(&named, GOAL_REDIS, NAMED_NS / check_ns);
+            goals.at_least(what, GOAL_REDIS, redis_ns / check_ns);
         }
         Err(why) => goals.not_measured(what, GOAL_REDIS, &why),
     }
@@ -45,24 +66,26 @@ pub(crate) fn print() -> bool {
     goals.met()
 }
 
-fn measure() -> Result<[f64; 4], String> {
+/// Nanoseconds of both round trips, then of each of [`IN_MEMORY`].
+fn measure() -> Result<[f64; 5], String> {
     let mut redis = Redis::start()?;
     let work = Work::new(PRINCIPALS);
-    let check = edge::Check::new(&work.credentials);
-    check.run(&work.stream);
-    let mut times: [Vec<f64>; 4] = Default::default();
-    let time = |part| {
+    let cases = IN_MEMORY.map(|(_, build)| build(&work.credentials));
+    let turn = |case: &dyn Runner| {
         let begun = thread_cpu_ns();
-        assert_eq!(check.run(part), ROUND, "the edge refused checks");
-        (thread_cpu_ns() - begun) as f64 / ROUND as f64
+        for part in work.stream.chunks_exact(ROUND).cycle().take(PARTS) {
+            assert_eq!(case.run(part), ROUND, "checks were refused");
+        }
+        (thread_cpu_ns() - begun) as f64 / (PARTS * ROUND) as f64
     };
+    let mut times: [Vec<f64>; 5] = Default::default();
     for _ in 0..ROUNDS {
-        let parts = work.stream.chunks_exact(ROUND).cycle().take(PARTS);
-        let parts: Vec<f64> = parts.map(time).collect();
-        times[0].push(parts[0]);
-        times[1].push(parts.iter().sum::<f64>() / PARTS as f64);
-        times[2].push(redis.round(0)?);
-        times[3].push(redis.round(1)?);
+        let [near, apart, in_memory @ ..] = &mut times;
+        near.push(redis.round(0)?);
+        apart.push(redis.round(1)?);
+        for (times, case) in in_memory.iter_mut().zip(&cases) {
+            times.push(turn(&**case));
+        }
     }
     Ok(times.map(|mut times| {
         times.sort_by(f64::total_cmp);
