@@ -23,6 +23,7 @@ mod growth;
 mod maps;
 mod peers;
 mod principal;
+mod recorded;
 mod redis;
 
 use peers::{Bare, BareWithClock, GovernorKeyed};
@@ -59,6 +60,7 @@ const HOT: &str = "edge::check, a hot caller";
 const HOT_PACED: &str = "edge::check, hot, rates and a quota";
 const PACED: &str = "edge::check, two rates and a quota";
 const NEXT_DAY: &str = "edge::check, the same a day later";
+const REFUSED: &str = "edge::check, refused";
 const THREE_GOVERNORS: &str = "governor keyed, three limiters";
 
 type Build = fn(&[Credential]) -> Box<dyn Runner>;
@@ -102,7 +104,7 @@ const CASES: &[Named] = &[
 ];
 
 /// Not for time: these refuse.
-const REFUSALS: &[Named] = &[("edge::check, refused", case!(edge::Refused))];
+const REFUSALS: &[Named] = &[(REFUSED, case!(edge::Refused))];
 
 /// The product's.
 #[global_allocator]
@@ -120,6 +122,7 @@ fn main() {
             count(name, principals.parse().unwrap(), checks.parse().unwrap());
         }
         ["growth"] => met = growth::print(),
+        ["recorded"] => met = recorded::print(),
         ["redis"] => met = redis::print(),
         ["candidates", "instructions"] => print_instructions(candidates::ALL),
         ["candidates", "two-threads"] => met = print_two_threads(candidates::ALL),
@@ -137,7 +140,7 @@ fn main() {
         }
         [] => met = print_decision(),
         _ => println!(
-            "usage: [two-threads | growth | redis | principals N [CASE] | candidates [instructions | two-threads]], not {words:?}"
+            "usage: [two-threads | growth | recorded | redis | principals N [CASE] | candidates [instructions | two-threads]], not {words:?}"
         ),
     }
     if !met {

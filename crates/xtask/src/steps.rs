@@ -232,6 +232,20 @@ pub(crate) const CI: &[Step] = &[
         args: chaos!["healthy"],
         ..CARGO
     },
+    Step {
+        name: "cost",
+        shows: "a decision takes at most 3 % more instructions than are recorded for it (needs valgrind)",
+        args: &[
+            "bench",
+            "-p",
+            "tollgate-benches",
+            "--bench",
+            "decision",
+            "--",
+            "recorded",
+        ],
+        ..CARGO
+    },
 ];
 
 /// What is run by hand: it rewrites files, takes long, judges times that a shared machine does not keep, or needs a tool
