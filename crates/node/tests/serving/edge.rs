@@ -142,9 +142,10 @@ impl Edge {
         (session, boot)
     }
 
-    /// How old the node's confirmed view is.
+    /// How old the node's confirmed view is. The node, on the same clock, must not date the keepalive before it was sent.
     pub(crate) async fn keepalive(&mut self) -> Option<u64> {
         let revision = Revision::default();
+        let sent = tollgate_node::clock::mono();
         self.say(&EdgeMessage::Keepalive {
             boot: self.boot,
             sent_mark: 42,
@@ -157,6 +158,7 @@ impl Edge {
         let NodeMessage::Keepalive {
             sent_mark,
             contact,
+            received_mark,
             confirmed_age_ms,
             ..
         } = answer
@@ -165,6 +167,7 @@ impl Edge {
         };
         assert_eq!(sent_mark, 42);
         assert!(contact > 0);
+        assert!(received_mark >= sent.0, "received before it was sent");
         confirmed_age_ms
     }
 

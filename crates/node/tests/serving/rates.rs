@@ -41,3 +41,15 @@ async fn an_edge_that_asks_for_a_rate_gets_a_share_of_it_and_no_more_than_there_
         }
     }
 }
+
+/// Else its contact, and every share with it, would end at the node before it ends at the edge.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keepalive_is_dated_when_it_has_come_and_not_when_it_was_awaited() {
+    let cluster = crate::cluster::Cluster::start().await;
+    let mut edge = cluster.edge(1).await;
+    edge.open_session(1).await;
+    // Sets the two moments apart; a right node passes however long this takes.
+    tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    edge.keepalive().await;
+    cluster.stop().await;
+}
