@@ -20,17 +20,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use unreported::Unreported;
 
-/// First pause before a report without an answer is sent again; doubles.
-const REPEAT_MS: u64 = 250;
+/// First pause before a report without an answer is sent again: its wait at the node, the way and the commit. Doubles.
+const REPEAT_MS: u64 = PATIENCE_MS + 200;
 /// The pause doubles up to this.
 const REPEAT_MS_MAX: u64 = 4000;
 
 /// So long a report may wait at a node for others to share its entry of the log. What a node of the largest cluster
-/// gathers in this time about fills one, so that a longer wait would spare it nothing.
+/// gathers in this time about fills one (docs/decisions/0014-reports-wait-for-others.md).
 pub const PATIENCE_MS: u64 = 100;
-
-// Else edges would repeat what is only waiting.
-const _: () = assert!(PATIENCE_MS * 2 < REPEAT_MS);
 
 /// A record of the journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
