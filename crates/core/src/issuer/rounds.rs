@@ -1,13 +1,15 @@
 //! [`Rounds`]: which books an issuer looks after next, a slice at a time.
 //!
 //! Those in use come round and round. Of one at rest only two things can become true, that its window is over and that a boot
-//! it remembers is fenced; until one of them may be, nobody looks. Changes no book: `serve` does.
+//! it remembers is fenced; nobody looks until such an end is due, or some boot is fenced.
+//! Changes no book: `serve` does.
 
 use super::SlotBook;
 use super::book::Book;
 use super::books::{Books, ByAccount};
 use crate::account::AccountId;
 use crate::ids::{Boot, Slot};
+use crate::ledger::windows::WindowState;
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::time::LedgerTime;
 use std::collections::BTreeMap;
@@ -74,7 +76,9 @@ impl Rounds {
         let look = |account: &AccountId, book: &Book| {
             *looked_at = looked_at.saturating_add(1);
             let over_at = ledger.window_over_at(account);
-            if over_at <= ledger.time() || book.former_boots().any(fenced) {
+            let is_over = over_at <= ledger.time();
+            debug_assert_eq!(is_over, ledger.window_state(account) == WindowState::Over);
+            if is_over || book.former_boots().any(fenced) {
                 next.push(account.clone());
             } else {
                 self.first_over_at = self.first_over_at.min(over_at);
@@ -98,7 +102,7 @@ fn visit_slice(
     let first = after
         .as_ref()
         .map_or(Bound::Unbounded, |(slot, _)| Bound::Included(slot));
-    let mut looked_at = 0_usize;
+    let mut weight = 0_usize;
     for (slot, slot_book) in slots.range((first, Bound::Unbounded)) {
         // The slot of the last one may be another issuer's by now.
         let from = match &after {
@@ -107,8 +111,8 @@ fn visit_slice(
         };
         for (account, book) in part(&slot_book.accounts).range((from, Bound::Unbounded)) {
             visit(account, book);
-            looked_at = looked_at.saturating_add(book.kept_of_boots().max(1));
-            if looked_at >= slice {
+            weight = weight.saturating_add(book.kept_of_boots().max(1));
+            if weight >= slice {
                 *last = Some((*slot, account.clone()));
                 return;
             }

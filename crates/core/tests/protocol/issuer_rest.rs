@@ -104,6 +104,15 @@ impl Resting {
         );
     }
 
+    fn fence(&mut self, session: SessionId, boot: Boot) {
+        let close = CloseSession {
+            session,
+            boot,
+            last_seq: Seq(0),
+        };
+        self.tell(self.ledger.time(), Command::CloseSession(close));
+    }
+
     /// How much was looked at in timeouts enough for a round.
     fn looks(&mut self) -> usize {
         let before = self.issuer.counts().looked_at;
@@ -121,14 +130,25 @@ impl Resting {
 #[test]
 fn books_at_rest_are_looked_at_once_for_a_fenced_boot_and_then_no_more() {
     let mut resting = Resting::new();
-    let close = CloseSession {
-        session: SessionId(1),
-        boot: Boot(2),
-        last_seq: Seq(0),
-    };
-    resting.tell(resting.ledger.time(), Command::CloseSession(close));
+    resting.fence(SessionId(1), Boot(2));
     assert!(resting.looks() >= BOOKS);
     assert_eq!((resting.looks(), resting.books()), (0, BOOKS));
+}
+
+#[test]
+fn a_boot_that_is_fenced_in_the_middle_of_a_round_is_forgotten_by_all_books() {
+    let mut resting = Resting::new();
+    resting.fence(SessionId(2), Boot(3));
+    resting.issuer.handle_timeout(Mono(1), &resting.ledger);
+    resting.fence(SessionId(1), Boot(2));
+    resting.looks();
+    // One more round, in which whatever was still kept of an edge would count beside its book.
+    let (node, nonce) = (NodeId(2), Nonce(1));
+    resting.tell(
+        resting.ledger.time(),
+        Command::OpenNode(OpenNode { node, nonce }),
+    );
+    assert_eq!(resting.looks(), BOOKS);
 }
 
 #[test]
