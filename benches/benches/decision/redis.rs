@@ -56,8 +56,8 @@ pub(crate) fn print() -> bool {
                 println!("{name:36} {ns:9.0} ns {:5.0} times as fast", redis_ns / ns);
             }
             let [check_ns, ..] = in_memory;
-            let named = format!("times as fast as a round trip of {NAMED_NS} ns");
-            goals.at_least(&named, GOAL_REDIS, NAMED_NS / check_ns);
+            let named = "ns for a check, by the round trip of another machine";
+            goals.at_most(named, NAMED_NS / GOAL_REDIS, check_ns);
             goals.at_least(what, GOAL_REDIS, redis_ns / check_ns);
         }
         Err(why) => goals.not_measured(what, GOAL_REDIS, &why),
