@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use tollgate_core::command::Command;
+use tollgate_wire::codec;
 
 /// Entries proposed together.
 const ROUND_ENTRIES_MAX: usize = 12;
@@ -60,9 +61,7 @@ impl Log {
     }
 }
 
-/// As a node encodes it (`crates/wire/src/codec.rs`, which would bring all of QUIC into the simulator's build).
 fn bytes_of(command: &Command) -> usize {
-    let config = bincode::config::standard();
-    let bytes = bincode::serde::encode_into_std_write(command, &mut std::io::sink(), config);
-    LENGTH_BYTES + bytes.expect("every command can be encoded")
+    let bytes = codec::encode(command).expect("every command can be encoded");
+    LENGTH_BYTES + bytes.len()
 }
