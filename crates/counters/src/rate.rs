@@ -101,7 +101,8 @@ impl RateCell {
     /// Puts `share` in the place of the former one. Driver only.
     ///
     /// What the bucket holds stays, up to the new cap; `brings` units come along, which the issuer took
-    /// out of the rate's bucket. Once this returns no check is admitted under the former share.
+    /// out of the rate's bucket. Once this returns no check is admitted under the former share. Answers
+    /// the whole units above the new cap: they left in the same step, so no check has them.
     ///
     /// A share whose contact has ended is void, here as in a check.
     ///
@@ -113,13 +114,16 @@ impl RateCell {
         clock: impl Fn() -> u64,
         share: &Share,
         brings: u64,
-    ) {
+    ) -> u64 {
         let granted = Terms::of(share);
+        let mut surrendered = 0;
         self.renew(clock, |former, word, now_ns| {
             let stands = contacts.stands(share.contact, now_ns);
             let terms = if stands { granted } else { Terms::VOID };
+            surrendered = former.level(word, now_ns).saturating_sub(share.cap);
             Some((terms, terms.carry_over(former, word, now_ns, brings)))
         });
+        surrendered
     }
 
     /// Takes `units` out together with the room they fill, for threads to carry: see
@@ -142,7 +146,7 @@ impl RateCell {
     fn renew(
         &self,
         clock: impl Fn() -> u64,
-        renewed: impl Fn(&Terms, u64, u64) -> Option<(Terms, u64)>,
+        mut renewed: impl FnMut(&Terms, u64, u64) -> Option<(Terms, u64)>,
     ) -> bool {
         let (mut word, former) = self.look();
         let generation = word.wrapping_add(1) & GENERATION;

@@ -33,18 +33,18 @@ impl Rate {
         Arc::new(rate)
     }
 
-    /// Another share, which brings nothing along.
-    fn replace(&self, refill: u64, cap: u64) {
-        self.grant(refill, cap, 0);
+    /// Another share, which brings nothing along; says how many units were surrendered.
+    fn replace(&self, refill: u64, cap: u64) -> u64 {
+        self.grant(refill, cap, 0)
     }
 
-    fn grant(&self, refill: u64, cap: u64, brings: u64) {
+    fn grant(&self, refill: u64, cap: u64, brings: u64) -> u64 {
         let share = Share {
             refill,
             cap,
             contact: contact(),
         };
-        self.cell.replace(&self.contacts, || 0, &share, brings);
+        self.cell.replace(&self.contacts, || 0, &share, brings)
     }
 
     /// A check that admits itself on this cell alone; says how many units it took.
@@ -126,6 +126,29 @@ fn generation_kept_is_caught() {
 fn replace_by_store_is_caught() {
     let broken = "admitted before or not at all";
     assert_caught(Bug::ReplaceByStore, broken, take_and_replace_model);
+}
+
+/// What a smaller share has no room for goes to other edges: no check here may have had it.
+fn take_and_surrender_model() {
+    let rate = Rate::new(FAST, 3, 1);
+    let check = spawn(&rate, |rate| rate.check(0, 1));
+    let surrendered = rate.replace(FAST, 1);
+    let admitted = check.join().unwrap();
+    assert_eq!(admitted + surrendered + rate.level(), 3, "each unit once");
+}
+
+#[test]
+fn take_and_surrender() {
+    loom::model(take_and_surrender_model);
+}
+
+#[test]
+fn surrender_by_store_is_caught() {
+    assert_caught(
+        Bug::ReplaceByStore,
+        "each unit once",
+        take_and_surrender_model,
+    );
 }
 
 /// Two replacements, so that a share is written where the one was that the check may be looking at. Each of the

@@ -54,7 +54,7 @@ impl Carriers {
     /// Changes the share of a rate while nothing of it is carried. Driver only.
     ///
     /// * `contacts`: what the share is bound to.
-    pub(crate) fn without(&self, contacts: &Contacts, change: impl FnOnce()) {
+    pub(crate) fn without<R>(&self, contacts: &Contacts, change: impl FnOnce() -> R) -> R {
         if !self.any.load(Ordering::Relaxed) {
             return change();
         }
@@ -64,6 +64,6 @@ impl Carriers {
         });
         let lending = contacts.lending();
         carriers.iter().for_each(|hot| hot.recall(&lending));
-        change();
+        change()
     }
 }

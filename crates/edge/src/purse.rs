@@ -781,7 +781,9 @@ pub(crate) mod tests {
         let rates: Vec<_> = parts.shares.iter().map(|(_, cell)| cell).collect();
         let share = |cap| Share { refill, cap };
         let grant = |rate: &ShareCell, cap| rate.replace(Mono(0), share(cap), cap, &end);
-        rates.iter().for_each(|rate| grant(rate, cap));
+        for rate in &rates {
+            grant(rate, cap);
+        }
         parts.accounts[0].1.deposit(1_000_000);
 
         let (hot, made) = purse.heated().unwrap();
