@@ -525,6 +525,14 @@ pub struct DemandLine {
     pub demand: u64,
     /// The largest single check that lacked units; at least 1.
     pub cost: Units,
+    /// Checks wait for what the issuer makes of this: it is not to be left to the next beat.
+    pub urgent: bool,
+    /// Checks have been refused for seconds.
+    pub pressed: bool,
+    /// Lately a check that lacked units did not wait for the issuer, or did in vain: only a share serves such checks.
+    pub needs_share: bool,
+    /// Units of a rate that share `rev` had no room for; they left the cell when it was taken in.
+    pub surrendered: Units,
 }
 
 /// A check that found its cell empty asks the issuer's own bucket.
@@ -602,6 +610,8 @@ pub struct ShareLine {
     pub share: Share,
     /// Units that come along, paid for by the issuer's own bucket; 0 for permits.
     pub brings: Units,
+    /// The rate is used up: a check that finds this share empty is refused without asking.
+    pub used_up: bool,
 }
 
 /// Answer to an [`Ask`].

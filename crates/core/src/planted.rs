@@ -124,6 +124,10 @@ faults! {
     shrink_not_awaited,
     /// A cap that grows comes full, whatever the issuer's bucket holds.
     cap_moved_full,
+    /// A cap that shrinks comes back full, whatever its edge had left.
+    cap_comes_back_full,
+    /// What a shrinking share surrendered comes back with each line that says so.
+    surrender_of_a_share_taken_twice,
     /// A new epoch gives at once.
     no_barrier,
     /// A new epoch waits for the life of a share, not for that of the former issuer's last confirmation before it.

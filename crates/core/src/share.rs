@@ -19,8 +19,12 @@ pub const CONFIRMATION_TTL_MS: u64 = 2000;
 /// How long an edge may use the answer to an ask, from the sending of the ask.
 pub const ASK_TTL_MS: u64 = 300;
 
-/// How often demand is measured and told, and how often a limit is divided.
+/// How often demand is measured; while checks wait for that, also how often it is told and how often a limit is divided.
 pub const DIVIDE_MS: u64 = 250;
+
+/// How often the demand for rates is told, and how often they are divided, while no check waits for that: all accounts
+/// together, so that their number does not show in that of messages.
+pub const BEAT_MS: u64 = 1000;
 
 /// How long to wait by one clock until `ms` have passed by every other. Each of the two readings that this lies between
 /// may be a millisecond older than its moment.

@@ -268,10 +268,11 @@ pub(crate) fn wait_ms(short: RateShort) -> Option<u64> {
 impl Cell for ShareCell {
     type Deadline = End;
 
-    fn replace(&self, _: Mono, share: Share, brings: Units, end: &End) {
+    fn replace(&self, _: Mono, share: Share, brings: Units, end: &End) -> Units {
         let Some(contact) = end.place(&self.contacts) else {
             // More contacts than there can be: what cannot be bound is not used.
-            return self.void();
+            self.void();
+            return 0;
         };
         match &self.units {
             Shared::Rate(cell) => {
@@ -282,10 +283,11 @@ impl Cell for ShareCell {
                 };
                 let (contacts, clock) = (self.contacts.table(), crate::clock::nanos);
                 let replace = || cell.replace(contacts, clock, &share, brings);
-                self.carriers().without(contacts, replace);
+                self.carriers().without(contacts, replace)
             }
             Shared::Permits(cell) => {
                 cell.grant(contact, share.cap);
+                0
             }
         }
     }

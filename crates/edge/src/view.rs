@@ -752,7 +752,7 @@ pub(crate) fn look(principal: &Principal, now: Mono, cost: Units) -> Result<(), 
                     return Err(Short::Pace(place, None));
                 }
                 if is_rate && cell.level() < cost && cell.refused_for_ms(exact, cost).is_some() {
-                    return Err(Short::Pace(place, None));
+                    return Err(Short::Pace(place, cell.comes_in_ms(cost)));
                 }
             }
         }

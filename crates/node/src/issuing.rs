@@ -115,6 +115,10 @@ pub struct IssuerCounts {
     pub served: AtomicU64,
     /// Checks that they refused.
     pub refused: AtomicU64,
+    /// Times that a rate was found used up.
+    pub used_up: AtomicU64,
+    /// Times that the shares of a rate were recalled.
+    pub recalled: AtomicU64,
     /// Rates that are divided now.
     pub divided: AtomicU64,
     /// Lease requests taken.
@@ -480,9 +484,13 @@ impl Issuing {
             shares,
             served,
             refused,
+            used_up,
+            recalled,
             ..
         } = self.divider.counts();
         self.counts.shares.store(shares, Ordering::Relaxed);
+        self.counts.used_up.store(used_up, Ordering::Relaxed);
+        self.counts.recalled.store(recalled, Ordering::Relaxed);
         self.counts.served.store(served, Ordering::Relaxed);
         self.counts.refused.store(refused, Ordering::Relaxed);
     }

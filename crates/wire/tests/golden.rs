@@ -223,6 +223,10 @@ fn demand() -> Demand {
         void: false,
         demand: 7200,
         cost: 1,
+        urgent: true,
+        pressed: false,
+        needs_share: false,
+        surrendered: 0,
     };
     let ask = Ask {
         number: AskNo(9),
@@ -262,6 +266,7 @@ fn shares_outcomes() -> Vec<SharesOutcome> {
                 rev: Rev(5),
                 share: share(),
                 brings: 2,
+                used_up: true,
             }],
             answers: vec![answer(None), answer(Some(250))],
         }),

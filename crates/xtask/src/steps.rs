@@ -269,7 +269,7 @@ const BY_HAND: &[Step] = &[
     },
     Step {
         name: "rates",
-        shows: "how much of a rate is used, how fairly it is divided, and how fast shares follow demand",
+        shows: "how much of a rate is used, how fairly it is divided, how fast shares follow demand, and with how many messages",
         args: &[
             "test",
             "-p",
@@ -278,6 +278,7 @@ const BY_HAND: &[Step] = &[
             "shares",
             "figures",
             "--",
+            "--include-ignored",
             "--nocapture",
             "--test-threads=1",
         ],

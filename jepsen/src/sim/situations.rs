@@ -37,6 +37,8 @@ situations! {
     ContactLost: "an issuer gives to others what an edge held that it lost touch with",
     RequestOutlivesContact: "a request goes on after what allowed it has ended",
     IssuerAsked: "a check passes by its issuer's own bucket",
+    RateUsedUp: "a rate is used up, so that edges refuse without asking",
+    SharesRecalled: "an issuer takes all shares of a rate back for a check that lacks units",
     WindowEndsWhileCut: "a window ends while processes are cut off from each other",
     LapsedWithUnits: "a window's count is final while units are out",
     ReportedLate: "use is reported after the count of its window is final",

@@ -83,11 +83,27 @@ impl Asks {
             .collect()
     }
 
+    /// The edge of a check that the `whole` rate has room for, and that `own` cannot serve in time.
+    pub(super) fn unserved(&self, now: Mono, whole: Share, own: &mut Bucket) -> Option<Boot> {
+        let mut needed: Units = 0;
+        let mut possible = self
+            .waiting
+            .iter()
+            .filter(|waiting| waiting.cost <= whole.cap);
+        let unserved = possible.find(|waiting| {
+            needed = needed.saturating_add(waiting.cost);
+            waiting
+                .served_at(now, needed, own)
+                .is_none_or(|at| at > waiting.until)
+        });
+        unserved.map(|waiting| waiting.boot)
+    }
+
     /// Serves who can be served now, and refuses who cannot be in time. Answers when the next may be. `own` is what is left
-    /// of the `whole` rate here.
+    /// of the `whole` rate here; while `more_comes` back from edges, nobody is refused before its time is over.
     pub(super) fn serve(
         &mut self,
-        now: Mono,
+        (now, more_comes): (Mono, bool),
         whole: Share,
         own: &mut Bucket,
         rows: &mut BTreeMap<Boot, Row>,
@@ -109,15 +125,18 @@ impl Asks {
                 continue;
             }
             let needed = ahead.saturating_add(waiting.cost);
-            let wait_ms = if waiting.cost > own.cap() {
-                None
-            } else {
-                own.ms_until(now, needed)
-            };
+            let wait_ms = waiting
+                .served_at(now, needed, own)
+                .map(|at| at.since_ms(now));
             match wait_ms {
                 Some(wait_ms) if now.plus_ms(wait_ms) <= waiting.until => {
-                    next = next.or(Some(now.plus_ms(wait_ms)));
+                    let at = now.plus_ms(wait_ms);
+                    next = Some(next.map_or(at, |next: Mono| next.min(at)));
                     ahead = needed;
+                    kept.push(waiting);
+                }
+                _ if more_comes && now < waiting.until => {
+                    next = Some(next.map_or(waiting.until, |at: Mono| at.min(waiting.until)));
                     kept.push(waiting);
                 }
                 _ => {
@@ -189,6 +208,12 @@ fn place_of(
 }
 
 impl Waiting {
+    /// When a bucket will have had what is `needed` for this one and those before it; `None`: never.
+    fn served_at(self, now: Mono, needed: Units, own: &mut Bucket) -> Option<Mono> {
+        let wait_ms = own.ms_until(now, needed).filter(|_| self.cost <= own.cap());
+        wait_ms.map(|wait_ms| now.plus_ms(wait_ms))
+    }
+
     fn passes(self) -> AskAnswer {
         AskAnswer {
             number: self.number,
@@ -237,7 +262,7 @@ mod tests {
         };
         let now = Mono(3_600_000);
         let mut own = Bucket::empty(Mono(1), whole.refill, whole.cap);
-        let (answers, _) = asks.serve(now, whole, &mut own, &mut rows, &mut 1);
+        let (answers, _) = asks.serve((now, false), whole, &mut own, &mut rows, &mut 1);
         let order: Vec<u64> = answers.iter().map(|(_, answer)| answer.number.0).collect();
         assert_eq!(order, [0, 1, 3, 2, 4, 5]);
     }

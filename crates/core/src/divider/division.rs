@@ -2,13 +2,15 @@
 //!
 //! **Invariant I5**: what counts as given away and what is left here are never more than the bound. What is left is a
 //! bucket of its own: a share that grows is taken from it, with at most the units that are in it; one that shrinks comes
-//! back empty, and only once its edge keeps to the smaller one. So over any time no more is admitted than one bucket
+//! back with the units that its edge surrenders, and only once its edge keeps to the smaller one. So over any time no more is admitted than one bucket
 //! would, wherever its parts are. [`super::targets`] says who should have how much. Next: [`super::row`].
 
 use super::asks::{Asks, RETRY_MS};
+use super::beat::Beat;
 use super::contacts::Contacts;
+use super::mode::Mode;
 use super::row::{Row, Told};
-use super::targets::{self, Asker, DIVIDED_PERCENT, percent};
+use super::targets::{self, Asker};
 use crate::ids::{AskNo, Boot, ContactNo, Rev, Units};
 use crate::message::{AskAnswer, DemandLine};
 use crate::rate::{Bucket, Rate};
@@ -22,6 +24,12 @@ const SHORT_PERCENT: u64 = 15;
 const BAND_SHORT_PERCENT: u64 = 2;
 /// The least change in percent that is made else.
 const BAND_PERCENT: u64 = 20;
+
+/// While less than so many percent of what is to be divided of a used-up rate are given, shares grow however little.
+const GIVEN_PERCENT: u64 = 99;
+
+/// For so long after a takeover nothing is recalled: that the bucket here is empty says nothing of the shares.
+const UNRECALLED_MS: u64 = 1000;
 
 /// What a look at a division goes by.
 pub(super) struct Look<'a> {
@@ -53,8 +61,10 @@ pub(super) struct Division {
     own: Bucket,
     rows: BTreeMap<Boot, Row>,
     asks: Asks,
-    /// Whether all ask the issuer because the burst is too small to be divided.
-    remote: bool,
+    pub(super) mode: Mode,
+    /// When its bucket began empty.
+    opened_at: Mono,
+    beat: Beat,
     divided_at: Option<Mono>,
     /// Whether something changed since.
     is_news: bool,
@@ -77,7 +87,9 @@ impl Division {
             own: Bucket::empty(since.unwrap_or(now), whole.refill, whole.cap),
             rows: BTreeMap::new(),
             asks: Asks::default(),
-            remote: false,
+            mode: Mode::Shared,
+            opened_at: since.unwrap_or(now),
+            beat: Beat::default(),
             divided_at: None,
             is_news: false,
             served: 0,
@@ -90,6 +102,8 @@ impl Division {
     /// The epoch opens: what is left here begins empty.
     pub(super) fn open(&mut self, now: Mono) {
         self.is_news = true;
+        self.beat.hurry(now);
+        self.opened_at = now;
         self.own = Bucket::empty(now, Rate::ZERO, 0);
         self.settle(now);
     }
@@ -109,7 +123,11 @@ impl Division {
             let fills_ms = emptied.ms_until(now, before.cap).unwrap_or(0);
             self.full_at = self.full_at.max(now.plus_ms(fills_ms));
             self.bound = bound;
+            if let Mode::Recalled(_) = self.mode {
+                self.mode = Mode::Shared;
+            }
             self.divided_at = None;
+            self.beat.hurry(now);
             self.is_news = true;
             self.settle(now);
         }
@@ -118,9 +136,15 @@ impl Division {
     /// An edge says where it stands.
     pub(super) fn hear(&mut self, now: Mono, boot: Boot, line: &DemandLine) {
         let cost = self.possible(line.cost);
-        self.rows.entry(boot).or_default().hear(now, line, cost);
+        let row = self.rows.entry(boot).or_default();
+        let surrendered = row.surrendered(line);
+        row.hear(now, line, cost);
+        if line.urgent {
+            self.beat.hurry(now);
+        }
         self.is_news = true;
         self.settle(now);
+        self.own.put(now, surrendered);
     }
 
     /// A check of an edge asks for units. Answered at once where too many wait.
@@ -201,6 +225,8 @@ impl Division {
     pub(super) fn look(&mut self, mut look: Look<'_>) -> Seen {
         let Look { now, .. } = look;
         let mut seen = Seen::default();
+        // Nobody says so where an edge is lost or silent.
+        self.is_news |= self.rows.values().any(|row| row.is_gone(now));
         if look.frees {
             self.rows.values_mut().for_each(Row::release);
         }
@@ -215,15 +241,19 @@ impl Division {
         }
         let mut next = None;
         if look.gives {
-            if self
-                .divided_at
-                .is_none_or(|at| now.since_ms(at) >= DIVIDE_MS)
-            {
-                self.aim(now, look.contacts);
+            self.recall(now, look.contacts);
+            if self.beat.take(now) {
+                if self
+                    .divided_at
+                    .is_none_or(|at| now.since_ms(at) >= DIVIDE_MS)
+                {
+                    self.aim(now, look.contacts);
+                }
+                self.give(&mut look, &mut seen);
             }
-            self.give(&mut look, &mut seen);
+            let more_comes = self.mode.is_undivided() && self.rows.values().any(Row::holds);
             (seen.answers, next) = self.asks.serve(
-                now,
+                (now, more_comes),
                 self.bound.whole(),
                 &mut self.own,
                 &mut self.rows,
@@ -234,6 +264,28 @@ impl Division {
         }
         seen.due = self.next_look(now, next);
         seen
+    }
+
+    /// Takes all shares back before a check is refused whose units may lie at another edge.
+    fn recall(&mut self, now: Mono, contacts: &Contacts) {
+        if self.mode != Mode::Shared || now.since_ms(self.opened_at) < UNRECALLED_MS {
+            return;
+        }
+        let whole = self.bound.whole();
+        let Some(asker) = self.asks.unserved(now, whole, &mut self.own) else {
+            return;
+        };
+        let may_have = |(boot, row): (&Boot, &Row)| {
+            *boot != asker && row.holds() && contacts.live(now, *boot).is_some()
+        };
+        if self.rows.iter().any(may_have)
+            && !self.rows.values().any(|row| row.needs_share)
+            && let Some(cost) = self.rows.values().map(|row| row.cost).min()
+            && let Some(recalled) = Mode::recalled(now, whole, cost)
+        {
+            (self.mode, self.divided_at) = (recalled, None);
+            self.beat.hurry(now);
+        }
     }
 
     /// What counts as given away.
@@ -250,7 +302,7 @@ impl Division {
         }
     }
 
-    /// Decides what each edge is to have, and which changes are worth a message.
+    /// Decides what each edge is to have.
     fn aim(&mut self, now: Mono, contacts: &Contacts) {
         self.divided_at = Some(now);
         self.is_news = false;
@@ -263,17 +315,19 @@ impl Division {
             want: row.want(now).max(least),
             cost: row.cost,
             served: row.turn(now),
+            pressed: row.pressed,
+            needs_share: row.needs_share,
         };
         let asking = self.rows.iter().filter(|(boot, row)| asks(boot, row));
         let askers: Vec<Asker> = asking.map(|(_, row)| asker(row)).collect();
         let parts = match self.bound {
             Bound::Permits(permits) => targets::of_permits(permits, &askers),
-            Bound::Rate { burst, .. } => {
-                self.remote = targets::is_too_small(burst, &askers, self.remote);
-                if self.remote {
+            Bound::Rate { .. } => {
+                self.mode = self.mode.next(now, whole, &askers);
+                if self.mode.is_undivided() {
                     Vec::new()
                 } else {
-                    targets::of_rate(whole, &askers)
+                    targets::of_rate(self.mode.divided(whole), &askers)
                 }
             }
         };
@@ -284,43 +338,64 @@ impl Division {
             let part = if asks(boot, row) { parts.next() } else { None };
             // While nobody asks, whoever asked last keeps its share until it is silent for long.
             let stays = askers.is_empty() && !row.is_quiet(now) && !is_over;
-            row.aim = (!stays).then_some(part.unwrap_or_default());
+            row.aim = if stays {
+                // But for what it had of the issuer's own part.
+                let refill = self.mode.divided(row.share()).refill;
+                row.is_mistaken(false).then_some(Share {
+                    refill,
+                    ..row.share()
+                })
+            } else {
+                Some(part.unwrap_or_default())
+            };
         }
+        self.damp(is_over);
+    }
+
+    /// Drops the aims that are not worth a message.
+    fn damp(&mut self, is_over: bool) {
+        let used_up = self.mode == Mode::UsedUp;
         let is_short = |row: &Row| {
             let aim = row.aim.unwrap_or_default();
             is_below(row.share(), aim, SHORT_PERCENT)
         };
         let is_any_short = self.rows.values().any(is_short);
         let is_permits = matches!(self.bound, Bound::Permits(_));
-        let band = if is_over || (is_permits && is_any_short) {
+        // Nothing is left here that an edge could grow by.
+        let is_all_given = is_permits || used_up;
+        let band = if is_over || (is_all_given && is_any_short) {
             0
         } else if is_any_short {
             BAND_SHORT_PERCENT
         } else {
             BAND_PERCENT
         };
+        // What is left of a rate that is used up is lost: nobody asks for it.
+        let divided = self.mode.divided(self.bound.whole());
+        let is_wasted = used_up && reached_percent(self.given(), divided) < GIVEN_PERCENT;
         for row in self.rows.values_mut() {
             let share = row.share();
             row.aim = row.aim.filter(|aim| {
                 let is_all = aim.is_none() || share.is_none();
                 let differs = is_below(share, *aim, band) || is_below(*aim, share, band);
-                *aim != share && (is_all || differs)
+                let saves = is_wasted && aim.refill > share.refill;
+                // Also a first share that is still on its way.
+                let ends = aim.is_none() && row.holds();
+                ends || row.is_mistaken(used_up) || (*aim != share && (is_all || differs || saves))
             });
         }
     }
 
     /// Tells shares that shrink, and lets others grow by what is free: those first that have least of their part.
     fn give(&mut self, look: &mut Look<'_>, seen: &mut Seen) {
-        let now = look.now;
-        let mut free = Share {
-            refill: Rate::per_hour_at_most(percent(
-                self.own.refill().units_per_hour(),
-                DIVIDED_PERCENT,
-            )),
-            cap: match self.bound {
-                Bound::Rate { .. } => percent(self.own.cap(), DIVIDED_PERCENT),
-                Bound::Permits(_) => self.own.cap(),
-            },
+        let (now, used_up) = (look.now, self.mode == Mode::UsedUp);
+        let left = self.bound.whole().less(self.given());
+        let mut free = match self.bound {
+            Bound::Rate { .. } if used_up => {
+                self.mode.divided(self.bound.whole()).less(self.given())
+            }
+            Bound::Rate { .. } => self.mode.divided(left),
+            Bound::Permits(_) => left,
         };
         let mut order: Vec<(u64, Boot)> = Vec::new();
         for (boot, row) in &self.rows {
@@ -335,7 +410,7 @@ impl Division {
             else {
                 continue;
             };
-            let Some((share, more)) = row.next_share(contact, free) else {
+            let Some((share, more)) = row.next_share(contact, free, used_up) else {
                 continue;
             };
             free = free.less(more);
@@ -355,6 +430,7 @@ impl Division {
                 rev: *look.last_rev,
                 share,
                 brings,
+                used_up,
             };
             row.tell(now, contact, told);
             seen.told.push((boot, contact, told));
@@ -370,7 +446,7 @@ impl Division {
             .filter(|at| *at > now)
             .unwrap_or(now.plus_ms(DIVIDE_MS));
         let is_moving = self.is_news || self.rows.values().any(Row::is_moving);
-        let moving = is_moving.then_some(soon);
+        let moving = is_moving.then(|| self.beat.wait(now, soon));
         let quiet = self.rows.values().map(Row::quiet_at).min();
         let next = [asks, moving, quiet.map(|at| at.max(soon))];
         if let Some(next) = next.into_iter().flatten().min() {

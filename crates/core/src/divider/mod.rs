@@ -8,15 +8,17 @@
 //! * a new epoch gives nothing before it knows, or has outlived, what former ones gave (`tenure`).
 //!
 //! `division` keeps the sum. Costs: an account that nobody asks for is forgotten a minute after the last word of an
-//! edge, and once its bucket is full; until then it is looked at when something moves, and not else. Users and addresses
+//! edge, and once its bucket is full; until then it is looked at when something moves (`beat`), and not else. Users and addresses
 //! are as many as callers think of: `crowd` bounds them.
 
 mod agenda;
 mod asks;
+mod beat;
 mod contacts;
 mod crowd;
 mod division;
 mod follow;
+mod mode;
 mod outbox;
 mod row;
 mod targets;
@@ -38,6 +40,7 @@ use agenda::Agenda;
 use contacts::Contacts;
 use crowd::Crowd;
 use division::{Division, Look};
+use mode::Mode;
 use outbox::Outbox;
 use std::collections::{BTreeMap, BTreeSet};
 use tenure::Tenure;
@@ -79,6 +82,21 @@ pub struct Counts {
     pub contacts_ended: u64,
     /// Checks of users and addresses that had to share the common account, as there were too many.
     pub crowded: u64,
+    /// Times that a rate was found used up.
+    pub used_up: u64,
+    /// Times that the shares of a rate were recalled.
+    pub recalled: u64,
+}
+
+impl Counts {
+    /// A rate has come into a mode.
+    fn note(&mut self, mode: Mode) {
+        match mode {
+            Mode::UsedUp => self.used_up = self.used_up.saturating_add(1),
+            Mode::Recalled(_) => self.recalled = self.recalled.saturating_add(1),
+            Mode::Shared | Mode::Remote => {}
+        }
+    }
 }
 
 /// See the module's text.
@@ -341,6 +359,7 @@ impl Divider {
             return;
         };
         division.set_bound(now, (view.bounds)(account));
+        let mode = division.mode;
         let seen = division.look(Look {
             now,
             contacts: &self.contacts,
@@ -348,6 +367,9 @@ impl Divider {
             frees,
             last_rev: &mut tenure.last_rev,
         });
+        if division.mode != mode {
+            self.counts.note(division.mode);
+        }
         self.agenda.put(account, division, seen.due);
         if seen.due.is_none() {
             tenure.accounts.remove(account);
@@ -360,6 +382,7 @@ impl Divider {
                 rev: told.rev,
                 share: told.share,
                 brings: told.brings,
+                used_up: told.used_up,
             };
             self.outbox.lines(boot, place, contact).shares.push(line);
         }

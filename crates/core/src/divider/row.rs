@@ -28,6 +28,7 @@ pub(super) struct Told {
     pub(super) rev: Rev,
     pub(super) share: Share,
     pub(super) brings: Units,
+    pub(super) used_up: bool,
 }
 
 /// See the module's text.
@@ -45,6 +46,10 @@ pub(super) struct Row {
     /// That contact is over for good: what it holds goes as soon as the epoch allows.
     over: bool,
     demand: u64,
+    /// Whether its checks have been refused for seconds.
+    pub(super) pressed: bool,
+    /// Whether only a share serves them.
+    pub(super) needs_share: bool,
     /// The largest single check.
     pub(super) cost: Units,
     heard_at: Mono,
@@ -56,10 +61,26 @@ pub(super) struct Row {
 }
 
 impl Row {
+    /// Units that come back with a line, which is heard next. Only the first acknowledgement of a share brings any, and no more
+    /// than the room that it frees: that room was counted as the edge's until now, so they were nowhere else.
+    pub(super) fn surrendered(&self, line: &DemandLine) -> Units {
+        let acknowledged = self.told.filter(|(told, _)| told.rev == line.rev);
+        let room = acknowledged.map_or(0, |(told, _)| self.held.share.less(told.share).cap);
+        if crate::planted::cap_comes_back_full() {
+            return room;
+        }
+        if crate::planted::surrender_of_a_share_taken_twice() {
+            return line.surrendered;
+        }
+        line.surrendered.min(room)
+    }
+
     /// Takes in what the edge says.
     pub(super) fn hear(&mut self, now: Mono, line: &DemandLine, cost: Units) {
         self.heard_at = now;
         self.demand = line.demand;
+        self.pressed = line.pressed;
+        self.needs_share = line.needs_share;
         self.cost = cost;
         if line.void {
             if self.held.rev <= line.rev {
@@ -153,6 +174,11 @@ impl Row {
         self.held.share
     }
 
+    /// Whether its edge holds a share and has another idea of whether the rate is used up.
+    pub(super) fn is_mistaken(&self, used_up: bool) -> bool {
+        !self.held.share.is_none() && self.held.used_up != used_up
+    }
+
     /// When it counts as silent, if nothing comes.
     pub(super) fn quiet_at(&self) -> Mono {
         self.heard_at.plus_ms(QUIET_MS)
@@ -170,6 +196,11 @@ impl Row {
         self.demand.saturating_add(self.demand.div_ceil(10))
     }
 
+    /// Whether it holds something though its edge is lost or silent.
+    pub(super) fn is_gone(&self, now: Mono) -> bool {
+        self.over || (self.is_quiet(now) && self.holds())
+    }
+
     /// Whether it can be forgotten.
     pub(super) fn is_idle(&self, now: Mono) -> bool {
         self.is_quiet(now) && !self.holds()
@@ -183,12 +214,18 @@ impl Row {
     /// The next share on the way to its aim, and what of it is taken from `free`; `None` while the last is not
     /// acknowledged, while the edge may hold one under another contact, and for crumbs. A cap is never between nothing
     /// and a single check.
-    pub(super) fn next_share(&mut self, contact: ContactNo, free: Share) -> Option<(Share, Share)> {
+    pub(super) fn next_share(
+        &mut self,
+        contact: ContactNo,
+        free: Share,
+        used_up: bool,
+    ) -> Option<(Share, Share)> {
         let (aim, share) = (self.aim?, self.held.share);
         if self.told.is_some() || (self.holds() && self.contact != contact) {
             return None;
         }
-        if aim == share {
+        let is_mistaken = self.is_mistaken(used_up);
+        if aim == share && !is_mistaken {
             self.aim = None;
             return None;
         }
@@ -217,7 +254,7 @@ impl Row {
         let grows = enough(more.cap, lacks.cap)
             || (is_permits && more.cap > 0)
             || enough(more.refill.units_per_hour(), lacks.refill.units_per_hour());
-        (shrinks || grows || share.is_none()).then_some((next, taken))
+        (shrinks || grows || share.is_none() || is_mistaken).then_some((next, taken))
     }
 
     /// Gives the edge another share, under a contact that lives.
@@ -287,9 +324,13 @@ mod tests {
             void: true,
             demand: 1,
             cost: 1,
+            urgent: true,
+            pressed: false,
+            needs_share: false,
+            surrendered: 0,
         };
         row.hear(Mono(2), &void, 1);
         row.aim = Some(one);
-        assert_eq!(row.next_share(ContactNo(2), one), Some((one, one)));
+        assert_eq!(row.next_share(ContactNo(2), one, false), Some((one, one)));
     }
 }

@@ -1,15 +1,15 @@
 //! How much each edge should have of a rate or of permits. Pure arithmetic; [`super::division`] brings it about.
 //!
-//! Everybody who asks gets what it wants, or a fair part where that is not there (max-min). Of a rate 95 % are divided,
-//! so that the issuer's own bucket has something for an edge that comes late; what nobody wants goes to all in
-//! proportion. Caps: the largest single check each, the rest as the refill goes.
+//! Everybody who asks gets what it wants, or a fair part where that is not there (max-min). What nobody wants goes to
+//! all in proportion. Caps: the largest single check each, the rest as the refill goes.
 
 use crate::ids::Units;
 use crate::rate::Rate;
-use crate::share::Share;
+use crate::share::{DIVIDE_MS, Share};
 
-/// Percent of a rate that is divided.
-pub(super) const DIVIDED_PERCENT: u64 = 95;
+/// The demand, in units per hour, that brings one unit between two measurements. Rarer checks come in clumps far above their
+/// mean, so in the surplus and in caps they weigh as much.
+const RARE: u64 = 3_600_000 / DIVIDE_MS;
 
 /// An edge that asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,10 @@ pub(super) struct Asker {
     pub(super) cost: Units,
     /// Its place among those served: the lowest was served longest ago.
     pub(super) served: u64,
+    /// Whether its checks have been refused for seconds.
+    pub(super) pressed: bool,
+    /// Whether only a share serves them.
+    pub(super) needs_share: bool,
 }
 
 /// So many percent of a number, rounded down.
@@ -34,7 +38,7 @@ fn scaled(of: u64, part: u64, whole: u64) -> u64 {
     u64::try_from(scaled).unwrap_or(u64::MAX)
 }
 
-fn sum(numbers: impl Iterator<Item = u64>) -> u64 {
+pub(super) fn sum(numbers: impl Iterator<Item = u64>) -> u64 {
     numbers.fold(0, u64::saturating_add)
 }
 
@@ -46,20 +50,22 @@ pub(super) fn is_too_small(burst: Units, askers: &[Asker], was: bool) -> bool {
     burst < least
 }
 
-/// The parts of a rate, one per edge that asks.
-pub(super) fn of_rate(whole: Share, askers: &[Asker]) -> Vec<Share> {
+/// The parts of what is divided of a rate, one per edge that asks.
+pub(super) fn of_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
     let wants: Vec<u64> = askers.iter().map(|asker| asker.want).collect();
-    let budget = percent(whole.refill.units_per_hour(), DIVIDED_PERCENT);
-    let refills = with_surplus(budget, &wants);
+    let budget = divided.refill.units_per_hour();
+    let refills = with_surplus(budget, &wants, RARE);
     let costs = sum(askers.iter().map(|asker| asker.cost));
-    let rest = percent(whole.cap, DIVIDED_PERCENT).saturating_sub(costs);
-    let refilled = sum(refills.iter().copied());
+    let rest = divided.cap.saturating_sub(costs);
+    let refilled = sum(refills.iter().map(|refill| RARE.max(*refill)));
     let share = |(asker, refill): (&Asker, &u64)| match refill {
         // What never refills is no part of a rate.
         0 => Share::NONE,
         refill => Share {
             refill: Rate::per_hour_at_most(*refill),
-            cap: asker.cost.saturating_add(scaled(rest, *refill, refilled)),
+            cap: asker
+                .cost
+                .saturating_add(scaled(rest, RARE.max(*refill), refilled)),
         },
     };
     askers.iter().zip(&refills).map(share).collect()
@@ -83,7 +89,7 @@ pub(super) fn of_permits(permits: Units, askers: &[Asker]) -> Vec<Share> {
         caps
     } else {
         let wants: Vec<u64> = askers.iter().map(|asker| asker.want.max(1)).collect();
-        with_surplus(permits, &wants)
+        with_surplus(permits, &wants, 1)
     };
     let share = |cap: u64| Share {
         refill: Rate::ZERO,
@@ -92,13 +98,14 @@ pub(super) fn of_permits(permits: Units, askers: &[Asker]) -> Vec<Share> {
     caps.into_iter().map(share).collect()
 }
 
-/// Max-min parts, and what nobody wants in proportion to the wants.
-fn with_surplus(budget: u64, wants: &[u64]) -> Vec<u64> {
+/// Max-min parts, and what nobody wants in proportion to the wants, of which each counts for `least` at least.
+fn with_surplus(budget: u64, wants: &[u64], least: u64) -> Vec<u64> {
     let mut parts = max_min(budget, wants);
     let surplus = budget.saturating_sub(sum(parts.iter().copied()));
-    let wanted = sum(wants.iter().copied());
-    for (part, want) in parts.iter_mut().zip(wants) {
-        *part = part.saturating_add(scaled(surplus, *want, wanted));
+    let weights = wants.iter().map(|want| least.max(*want));
+    let wanted = sum(weights.clone());
+    for (part, want) in parts.iter_mut().zip(weights) {
+        *part = part.saturating_add(scaled(surplus, want, wanted));
     }
     parts
 }
@@ -122,6 +129,7 @@ fn max_min(budget: u64, wants: &[u64]) -> Vec<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::divider::mode::Mode;
     use expect_test::{Expect, expect};
 
     fn askers(wants: &[u64]) -> Vec<Asker> {
@@ -129,6 +137,8 @@ mod tests {
             want: *want,
             cost: 1,
             served: place as u64,
+            pressed: false,
+            needs_share: false,
         };
         wants.iter().enumerate().map(asker).collect()
     }
@@ -143,14 +153,19 @@ mod tests {
     #[test]
     fn a_rate_goes_to_those_who_want_it() {
         let whole = Share {
-            refill: Rate::per_hour(1000).unwrap(),
+            refill: Rate::per_hour(1_000_000).unwrap(),
             cap: 40,
         };
-        let of = |wants: &[u64]| of_rate(whole, &askers(wants));
+        let of = |wants: &[u64]| of_rate(Mode::Shared.divided(whole), &askers(wants));
         // All of what is divided to one alone, whatever it wants; fair parts where it is short; the surplus else.
-        check(&of(&[1]), &expect!["950+38"]);
-        check(&of(&[100, 5000, 700]), &expect!["100+4 425+16 425+16"]);
-        check(&of(&[100, 300]), &expect!["237+9 712+28"]);
+        check(&of(&[1]), &expect!["950000+38"]);
+        check(
+            &of(&[100_000, 5_000_000, 700_000]),
+            &expect!["100000+4 425000+16 425000+16"],
+        );
+        check(&of(&[100_000, 300_000]), &expect!["237500+10 712500+28"]);
+        // Of rare checks it matters little how rare they seem.
+        check(&of(&[1000, 9000]), &expect!["471000+18 479000+19"]);
     }
 
     #[test]

@@ -82,7 +82,7 @@ impl<C: Cell> Sharer<C> {
                 row.map_or(Rev(0), Row::rev)
             };
             if let Some((account, end)) = self.asks.answer(now, answer, rev) {
-                self.end_ask(answer.number, &account, end);
+                self.end_ask(now, answer.number, &account, end);
             }
         }
     }
@@ -123,7 +123,7 @@ impl<C: Cell> Sharer<C> {
     }
 
     /// A check that waited has its answer: it is told, and the next one behind it is asked for.
-    fn end_ask(&mut self, ask: AskNo, account: &AccountId, end: AskEnd) {
+    fn end_ask(&mut self, now: Mono, ask: AskNo, account: &AccountId, end: AskEnd) {
         self.outputs.push_back(Output::Asked { ask, end });
         let hold = self.slots.get_mut(&account.slot());
         let Some(row) = hold.and_then(|hold| hold.rows.get_mut(account)) else {
@@ -131,6 +131,7 @@ impl<C: Cell> Sharer<C> {
         };
         row.pace.note_end(ask, end);
         if let AskEnd::Refused(refused) = end {
+            row.refusals.note(now);
             for ask in row.pace.take_behind(refused.cost) {
                 self.asks.end(ask);
                 self.outputs.push_back(Output::Asked { ask, end });
@@ -142,18 +143,22 @@ impl<C: Cell> Sharer<C> {
     /// Ends checks that waited too long. One that was not even asked for is refused if its issuer is there.
     pub(super) fn expire_asks(&mut self, now: Mono) {
         while let Some((ask, account)) = self.asks.expire(now) {
-            let hold = self.slots.get(&account.slot());
-            let owner = hold.and_then(Hold::owner);
+            let hold = self.slots.get_mut(&account.slot());
+            let owner = hold.as_deref().and_then(Hold::owner);
             let contact = owner.and_then(|owner| self.contacts.get(&owner));
             let is_there = contact.is_some_and(|contact| contact.lives_until(now).is_some());
-            let row = hold.and_then(|hold| hold.rows.get(&account));
-            let was_asked = row.is_some_and(|row| row.pace.was_asked(ask));
+            let row = hold.and_then(|hold| hold.rows.get_mut(&account));
+            let was_asked = row.as_ref().is_some_and(|row| row.pace.was_asked(ask));
+            // Beside a share the issuer has little to give, however near it is.
+            if let Some(row) = row.filter(|row| !row.holds(now)) {
+                row.note_unserved(now);
+            }
             let end = if is_there && !was_asked {
                 AskEnd::Refused(Refused::all(now))
             } else {
                 AskEnd::Unanswered
             };
-            self.end_ask(ask, &account, end);
+            self.end_ask(now, ask, &account, end);
         }
     }
 }

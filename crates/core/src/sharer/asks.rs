@@ -2,7 +2,8 @@
 //!
 //! For a rate its own bucket is asked, one answer a check: it is used once, and only until [`ASK_TTL_MS`] after the check
 //! began to wait. An account whose asks are served may have several under way, else one at a time, and after a refusal
-//! none before the time it names: abuse costs the cluster little. Checks behind those wait for a share.
+//! none before the time it names: abuse costs the cluster little. Checks behind those wait for a share. Of a rate that is used up
+//! nothing is asked at all ([`super::row`]).
 
 use crate::account::AccountId;
 use crate::divider::ASKS_MAX;

@@ -74,6 +74,10 @@ impl<C: Cell> Sharer<C> {
             void: true,
             demand: 0,
             cost: 1,
+            urgent: false,
+            pressed: false,
+            needs_share: false,
+            surrendered: 0,
         };
         if let Some(to) = hold.owner() {
             self.outbox.line(to, (slot, hold.route.epoch), line);

@@ -17,6 +17,7 @@ mod demands;
 mod hold;
 mod meter;
 mod outbox;
+mod refusals;
 mod row;
 
 pub use asks::{AskEnd, Refused};
@@ -25,7 +26,7 @@ use crate::account::AccountId;
 use crate::drift::Stood;
 use crate::ids::{AskNo, Boot, Epoch, NodeId, Rev, Slot, Units};
 use crate::message::{Demand, Route, Standing};
-use crate::share::Share;
+use crate::share::{BEAT_MS, Share};
 use crate::time::Mono;
 use asks::Asks;
 use contact::{Contact, Heard};
@@ -49,8 +50,9 @@ pub trait Cell {
     /// What its share is bound to.
     type Deadline: Deadline;
     /// Puts a share in the place of the one that was there. What the cell held stays, up to the new cap; `brings` units
-    /// come along; a higher cap alone brings nothing. Of permits, those in use stay in use, and count.
-    fn replace(&self, now: Mono, share: Share, brings: Units, deadline: &Self::Deadline);
+    /// come along; a higher cap alone brings nothing. Of permits, those in use stay in use, and count. Answers the
+    /// whole units of a rate that the new cap had no room for: no check has them, or ever will.
+    fn replace(&self, now: Mono, share: Share, brings: Units, deadline: &Self::Deadline) -> Units;
     /// Takes everything out, for good. Permits in use stay in use until their requests end.
     fn void(&self);
     /// Units that checks ever wanted of it, whether they passed or not; never falls.
@@ -113,6 +115,8 @@ pub struct Sharer<C: Cell> {
     slots: BTreeMap<Slot, Hold<C>>,
     /// Accounts whose issuer is to hear something.
     unsaid: BTreeSet<AccountId>,
+    /// The number of the last beat, on which issuers heard what could wait.
+    beat: u64,
     /// No rejoin is due before.
     rejoin_at: Option<Mono>,
     asks: Asks,
@@ -131,6 +135,7 @@ impl<C: Cell> Sharer<C> {
             routes_index: 0,
             slots: BTreeMap::new(),
             unsaid: BTreeSet::new(),
+            beat: 0,
             rejoin_at: None,
             asks: Asks::default(),
             outbox: Outbox::default(),
@@ -204,22 +209,26 @@ impl<C: Cell> Sharer<C> {
     pub fn handle_lack(&mut self, now: Mono, account: &AccountId, cost: Units) {
         let hold = self.slots.get_mut(&account.slot());
         let row = hold.and_then(|hold| hold.rows.get_mut(account));
-        if row.is_some_and(|row| row.note_lack(now, cost)) {
+        if row.is_some_and(|row| row.note_lack(now, cost, false)) {
             self.unsaid.insert(account.clone());
         }
     }
 
     /// A check found too little in its cell, and waits.
     pub fn handle_want(&mut self, now: Mono, account: &AccountId, cost: Units) -> Want {
-        self.handle_lack(now, account, cost);
         let hold = self.slots.get_mut(&account.slot());
-        let Some(hold) = hold.filter(|hold| hold.owner().is_some()) else {
+        let has_owner = hold.as_ref().is_some_and(|hold| hold.owner().is_some());
+        let Some(row) = hold.and_then(|hold| hold.rows.get_mut(account)) else {
             return Want::Unknown;
         };
-        let Some(row) = hold.rows.get_mut(account) else {
+        if row.note_lack(now, cost, true) {
+            self.unsaid.insert(account.clone());
+        }
+        if !has_owner {
             return Want::Unknown;
-        };
-        if let Some(refused) = row.pace.refuses(now, cost) {
+        }
+        if let Some(refused) = row.refuses(now, cost) {
+            row.refusals.note(now);
             return Want::Refused(refused);
         }
         let number = self.asks.draw(now, account, cost, row.rev());
@@ -282,11 +291,13 @@ impl<C: Cell> Sharer<C> {
     /// Measures every cell and lets go of what has ended. To be called about every 250 ms; the cost is one visit per open
     /// account.
     pub fn observe(&mut self, now: Mono) {
+        let beat = now.0 / BEAT_MS;
+        let is_beat = std::mem::replace(&mut self.beat, beat) != beat;
         for hold in self.slots.values_mut() {
             for (account, row) in &mut hold.rows {
                 let overrun = row.end_if_over(now);
                 self.counts.overrun = self.counts.overrun.saturating_add(overrun);
-                if row.observe(now) {
+                if row.observe(now, is_beat) {
                     self.unsaid.insert(account.clone());
                 }
             }

@@ -3,13 +3,15 @@
 //! A share is bound to the contact it was granted under, by the deadline in its cell, and ends with it for good. Permits
 //! that are in use when a share shrinks stay so until their requests end: the issuer hears how many are left.
 
-use super::asks::Pace;
+use super::asks::{Pace, Refused};
 use super::meter::Meter;
+use super::refusals::Refusals;
 use super::{Cell, Deadline};
 use crate::account::AccountId;
 use crate::ids::{Rev, Units};
 use crate::message::{DemandLine, ShareLine};
-use crate::share::{DIVIDE_MS, Share};
+use crate::rate::Bucket;
+use crate::share::{BEAT_MS, CONTACT_TTL_MS, DIVIDE_MS, Share};
 use crate::time::Mono;
 
 /// What a check lacked within [`DIVIDE_MS`] makes so many times that in an hour.
@@ -21,7 +23,14 @@ const WANTED_MS: u64 = 2000;
 /// A check that lacked units counts for so long as one that may come again: while it does, each edge's part of a rate is to
 /// have room for one.
 const COSTLY_MS: u64 = 10_000;
-/// A fall of demand is told from this part of the share on (a quarter).
+/// For so long after a check that asking did not serve, shares are not to be recalled.
+const UNSERVED_MS: u64 = 60_000;
+/// A lack is urgent for so long: until the cell was measured, whenever that is next.
+const URGENT_MS: u64 = 2 * DIVIDE_MS;
+/// A leap of the demand for a used-up rate is told again on so many beats, as no lack repeats it. Where lines are lost for
+/// longer, the contact ends.
+const REPEATS: u64 = CONTACT_TTL_MS / BEAT_MS;
+/// A change of demand is told from this part of the share on (a quarter).
 const TOLD_PART: u64 = 4;
 
 /// See the module's text.
@@ -30,6 +39,10 @@ pub(super) struct Row<C: Cell> {
     /// The newest share taken in.
     rev: Rev,
     share: Share,
+    /// Units that it had no room for.
+    surrendered: Units,
+    /// Whether the issuer has nothing beside the shares.
+    used_up: bool,
     /// The most permits that are in use and were allowed by some share: its issuer reckons with so many.
     allowed: Units,
     /// Permits beyond the newest share, as told last.
@@ -41,8 +54,16 @@ pub(super) struct Row<C: Cell> {
     /// The demand told last, and when; `None` before the first time.
     told: u64,
     told_at: Option<Mono>,
+    /// On how many beats it is still to be told, whatever it is then.
+    due: u64,
     /// Units that checks lacked since the last look.
     lacked: Units,
+    /// Until when that is urgent news.
+    urgent_until: Mono,
+    /// Until when asking is held not to serve its checks.
+    needs_share_until: Mono,
+    pub(super) refusals: Refusals,
+    told_pressed: bool,
     /// The most permits that were lately wanted at once, and when.
     wanted: (Units, Mono),
     /// The largest check that lately lacked units, and when.
@@ -58,6 +79,8 @@ impl<C: Cell> Row<C> {
             cell,
             rev,
             share: Share::NONE,
+            surrendered: 0,
+            used_up: false,
             allowed: 0,
             told_beyond: 0,
             deadline: None,
@@ -65,7 +88,12 @@ impl<C: Cell> Row<C> {
             meter,
             told: 0,
             told_at: None,
+            due: 0,
             lacked: 0,
+            urgent_until: now,
+            needs_share_until: now,
+            refusals: Refusals::default(),
+            told_pressed: false,
             wanted: (0, now),
             cost: (1, now),
             pace: Pace::new(),
@@ -107,9 +135,10 @@ impl<C: Cell> Row<C> {
         }
         self.rev = line.rev;
         self.share = line.share;
+        self.used_up = line.used_up;
         self.allowed = self.allowed.max(line.share.cap);
         self.shown = true;
-        self.cell.replace(now, line.share, line.brings, deadline);
+        self.surrendered = self.cell.replace(now, line.share, line.brings, deadline);
         self.deadline = Some(deadline.clone());
         self.note_kept();
         true
@@ -124,6 +153,7 @@ impl<C: Cell> Row<C> {
             self.share.cap = self.share.cap.max(in_use.min(self.allowed));
         }
         self.rev = Rev(0);
+        self.used_up = false;
         self.shown = self.deadline.is_none();
         self.told = 0;
         self.told_at = None;
@@ -143,41 +173,93 @@ impl<C: Cell> Row<C> {
     }
 
     /// A check lacks units; answers whether the issuer is to hear of it at once.
-    pub(super) fn note_lack(&mut self, now: Mono, cost: Units) -> bool {
+    pub(super) fn note_lack(&mut self, now: Mono, cost: Units, waits: bool) -> bool {
         self.lacked = self.lacked.saturating_add(cost);
+        self.urgent_until = now.plus_ms(URGENT_MS);
+        if !waits {
+            self.note_unserved(now);
+            self.refusals.note(now);
+        }
         let (most, at) = self.cost;
         if cost >= most || now.since_ms(at) >= COSTLY_MS {
             self.cost = (cost, now);
         }
-        self.told_at.is_none_or(|at| now.since_ms(at) >= DIVIDE_MS)
+        !self.has_all(now, cost) && self.told_at.is_none_or(|at| now.since_ms(at) >= DIVIDE_MS)
     }
 
-    /// Measures the cell; answers whether the issuer is to hear of it.
-    pub(super) fn observe(&mut self, now: Mono) -> bool {
-        let is_used = self.meter.measure(now, self.cell.wanted());
+    /// A check did not wait for the issuer, or its time ran out: the way is long, or checks are too many for it.
+    pub(super) fn note_unserved(&mut self, now: Mono) {
+        self.needs_share_until = now.plus_ms(UNSERVED_MS);
+    }
+
+    /// Whether its share is all that a check of this cost can hope for.
+    fn has_all(&self, now: Mono, cost: Units) -> bool {
+        self.used_up && self.holds(now) && cost <= self.share.cap
+    }
+
+    /// Why a check that lacks units need not wait for the issuer.
+    pub(super) fn refuses(&self, now: Mono, cost: Units) -> Option<Refused> {
+        if !self.has_all(now, cost) {
+            return self.pace.refuses(now, cost);
+        }
+        // Short, so that the driver goes on telling of checks that lack.
+        let until = now.plus_ms(DIVIDE_MS);
+        let mut empty = Bucket::empty(now, self.share.refill, self.share.cap);
+        Some(Refused {
+            cost,
+            until,
+            // At the latest, for each check until then: the cell knows better.
+            comes_at: until.plus_ms(empty.ms_until(now, cost)?),
+        })
+    }
+
+    /// Measures the cell; answers whether the issuer is to hear of it. What no check waits for is told on a beat.
+    pub(super) fn observe(&mut self, now: Mono, is_beat: bool) -> bool {
+        let is_used = self.meter.measure(now, self.cell.wanted(), self.cost.0);
         let is_held = self.cell.in_use().is_some_and(|in_use| in_use > 0);
         self.note_kept();
-        let returned = self.beyond() < self.told_beyond;
         self.note_wanted(now);
         let lacks = std::mem::take(&mut self.lacked) > 0;
-        let has = match self.cell.in_use() {
-            None => self.share.refill.units_per_hour(),
-            Some(_) => self.share.cap,
-        };
-        // A rise is told when the share does not suffice, or when nobody knows of it yet. Of permits also before: what is in
-        // use cannot be given to others.
-        let demand = self.demand();
-        let is_much = |change: u64| change.saturating_mul(TOLD_PART) > has;
-        let fell = is_much(self.told.saturating_sub(demand));
-        let rose = is_held && is_much(demand.saturating_sub(self.told));
-        let began = self.told == 0 && demand > 0;
         // A new issuer takes it for wanted until it hears how much of it is. What is said before it answered for what is held
         // may be lost: it was not reached yet.
         let is_time = match self.told_at {
             None => self.deadline.is_some() && self.shown,
             Some(at) => (is_used || is_held) && now.since_ms(at) >= SPEAK_MS,
         };
-        returned || lacks || fell || rose || began || is_time
+        let is_unknown = is_time || (self.told == 0 && self.demand() > 0);
+        if self.cell.in_use().is_some() {
+            return lacks || is_unknown || self.has_news_of_permits(is_held);
+        }
+        self.due = self.due.max(is_unknown.into());
+        self.has_news_of_rate(now, lacks, is_beat)
+    }
+
+    /// Checks at other edges may wait for any of it. A rise is told before the share is too small: what is in use cannot be
+    /// given to others.
+    fn has_news_of_permits(&self, is_held: bool) -> bool {
+        let (demand, has) = (self.demand(), self.share.cap);
+        let returned = self.beyond() < self.told_beyond;
+        returned
+            || is_far_above(self.told, demand, has)
+            || (is_held && is_far_above(demand, self.told, has))
+    }
+
+    /// At once where another division would let checks pass that are refused now, else on a beat.
+    fn has_news_of_rate(&self, now: Mono, lacks: bool, is_beat: bool) -> bool {
+        let (demand, has) = (self.demand(), self.share.refill.units_per_hour());
+        let calmed = self.told_pressed && !self.refusals.is_pressed(now);
+        let is_due = self.due > 0 || calmed;
+        if !self.has_all(now, self.cost.0) {
+            let moved = is_far_above(self.told.max(demand), self.told.min(demand), has);
+            return lacks || (is_beat && (is_due || moved));
+        }
+        // Who wants more than its fair part gets that, however much more it wants. Far more is told even so: the share may
+        // be small only because the next is under way.
+        let may_grow = !is_far_above(self.told, has, has) || demand > self.told.saturating_mul(2);
+        let rose = may_grow && demand > self.told.max(has);
+        let fell = is_far_above(self.told.min(has), demand, has);
+        ((rose || fell) && self.meter.leaps(now))
+            || (is_beat && (is_due || (rose && lacks) || fell))
     }
 
     /// Permits in use beyond the newest share, as far as a share allowed them: no check takes one before they are back.
@@ -222,7 +304,18 @@ impl<C: Cell> Row<C> {
         self.note_wanted(now);
         self.told = self.demand();
         self.told_at = Some(now);
+        self.due = self.due.saturating_sub(1);
         self.told_beyond = self.beyond();
+        self.told_pressed = self.refusals.is_pressed(now);
+        // Of a rate that is used up checks lack units however it is divided.
+        let urgent = if self.has_all(now, self.cost.0) {
+            if self.meter.leaps(now) {
+                self.due = REPEATS;
+            }
+            self.due > 0
+        } else {
+            now < self.urgent_until || self.cell.in_use().is_some()
+        };
         DemandLine {
             account: account.clone(),
             rev: self.rev,
@@ -230,6 +323,15 @@ impl<C: Cell> Row<C> {
             void: self.deadline.is_none(),
             demand: self.told,
             cost: self.cost.0,
+            urgent,
+            pressed: self.told_pressed,
+            needs_share: now < self.needs_share_until,
+            surrendered: self.surrendered,
         }
     }
+}
+
+/// Whether one demand is above another by enough of what an edge `has` to be told.
+fn is_far_above(one: u64, other: u64, has: u64) -> bool {
+    one.saturating_sub(other).saturating_mul(TOLD_PART) > has
 }

@@ -124,16 +124,18 @@ impl Inner {
 impl Cell for PlainCell {
     type Deadline = End;
 
-    fn replace(&self, now: Mono, share: Share, brings: Units, deadline: &End) {
+    fn replace(&self, now: Mono, share: Share, brings: Units, deadline: &End) -> Units {
         let mut inner = self.0.borrow_mut();
         if inner.life(now).is_none() {
             inner.bucket = Bucket::empty(now, share.refill, share.cap);
             inner.life += 1;
         }
+        let surrendered = inner.bucket.units(now).saturating_sub(share.cap);
         inner.bucket.reshape(now, share.refill, share.cap);
         inner.bucket.put(now, brings);
         inner.share = share;
         inner.end = Some(deadline.clone());
+        surrendered
     }
 
     fn void(&self) {

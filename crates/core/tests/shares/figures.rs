@@ -6,7 +6,7 @@ use crate::observer::Limits;
 use crate::world::{Event, Fates, Setup, World};
 
 /// A world whose edges want so many units a second, and which has run until its epoch is open.
-fn world(seed: u64, (rate, burst): (u64, u64), wants: &[u64]) -> World {
+pub(crate) fn world(seed: u64, (rate, burst): (u64, u64), wants: &[u64]) -> World {
     let limits = Limits {
         rate: rate * 3600,
         burst,
@@ -29,7 +29,7 @@ fn world(seed: u64, (rate, burst): (u64, u64), wants: &[u64]) -> World {
 type Passed = (u64, u64);
 
 /// Runs on and answers what became of each edge's checks meanwhile.
-fn passed(world: &mut World, time: Time) -> Vec<Passed> {
+pub(crate) fn passed(world: &mut World, time: Time) -> Vec<Passed> {
     let tally = |edge: &Edge| (edge.tally.passed, edge.tally.refused);
     let before: Vec<Passed> = world.edges.iter().map(tally).collect();
     world.run(world.now + time);
@@ -71,6 +71,7 @@ fn a_contested_rate_is_used_and_divided_fairly() {
         (100, 20, &[300, 60, 60, 20]),
         (10, 20, &[5; 4]),
         (1000, 1000, &[400; 5]),
+        (30, 30, &[60, 1, 1]),
         (10, 20, &[9]),
         (10, 20, &[20]),
     ] {
@@ -92,14 +93,21 @@ fn a_contested_rate_is_used_and_divided_fairly() {
 
 #[test]
 fn shares_follow_demand() {
+    // The fewer checks come, the longer it takes to tell a change from chance.
+    for (rate, burst) in [(100, 50), (40, 40), (20, 20)] {
+        follow(rate, burst);
+    }
+}
+
+fn follow(rate: u64, burst: u64) {
     let mut times = Vec::new();
     for seed in 0..60 {
         // Three want all there is; another one, which wants little or nothing, begins to want as much.
-        let mut world = world(seed, (100, 50), &[100, 100, 100, seed % 3]);
-        let fair = 100 * 3600 * 95 / 100 / 4;
+        let mut world = world(seed, (rate, burst), &[rate, rate, rate, seed % 3]);
+        let fair = rate * 3600 / 4;
         world.run(world.now + seed * 7 * MS);
         let begins = world.now;
-        world.demand(3, 100 * 3600);
+        world.demand(3, rate * 3600);
         loop {
             world.run(world.now + 5 * MS);
             let now = world.edges[3].clock.read(world.now);
@@ -112,7 +120,7 @@ fn shares_follow_demand() {
     }
     times.sort_unstable();
     println!(
-        "80 % of a new fair share: median {} ms, worst {} ms",
+        "80 % of a new fair share of {rate}/s: median {} ms, worst {} ms",
         times[30], times[59]
     );
     assert!(times[30] <= 1000 && times[59] <= 2000);

@@ -12,11 +12,17 @@ mod crowd;
 mod directed;
 mod edge;
 mod figures;
+mod issuer;
+mod messages;
 mod node;
 mod observer;
 #[cfg(feature = "planted")]
 mod planted;
+mod recalled;
+mod shapes;
+mod traffic;
 mod trouble;
+mod used_up;
 mod world;
 
 use std::ops::Range;

@@ -136,6 +136,60 @@ async fn edges_that_press_together_stay_within_the_rate_and_use_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rate_that_is_used_up_is_refused_without_asking_and_says_when_to_come_again() {
+    let world = World::with_nodes(1);
+    let key = world.state().add_customer("acme", &[rate(20, 20)]);
+    let edge = world.edge("e").await;
+    let (request, gives_up) = (CheckRequest::new(&key), Instant::now() + DEADLINE);
+    loop {
+        let asks = edge.status().traffic.asks;
+        // For longer than any refusal of an issuer is remembered.
+        press(&edge, &key, Instant::now() + Duration::from_millis(1500)).await;
+        if edge.status().traffic.asks == asks {
+            break;
+        }
+        assert!(Instant::now() < gives_up, "it goes on asking");
+    }
+    let (retry_ms, looked_ms) = loop {
+        let checked = edge.check_or_wait(&request).await.outcome.retry_after_ms;
+        let looked = edge.peek(&request).await.outcome.retry_after_ms;
+        if let Some(both) = checked.zip(looked) {
+            break both;
+        }
+        assert!(Instant::now() < gives_up, "no look is refused");
+    };
+    assert!(retry_ms.max(looked_ms) <= 51, "{retry_ms}, {looked_ms}");
+    tokio::time::sleep(Duration::from_millis(retry_ms + 1)).await;
+    assert!(edge.check(&request).is_allowed());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_burst_that_lies_at_one_edge_is_there_for_checks_at_another() {
+    let world = World::with_nodes(1);
+    let key = world.state().add_customer("acme", &[rate(2, 10)]);
+    let (one, two) = (world.edge("one").await, world.edge("two").await);
+    let request = CheckRequest::new(&key);
+    let gives_up = Instant::now() + DEADLINE;
+    // Half the rate, until the share is all but full.
+    while one
+        .check_or_wait(&request)
+        .await
+        .limits()
+        .all(|limit| limit.remaining < 8)
+    {
+        assert!(Instant::now() < gives_up, "its share does not fill");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    for check in 0..7 {
+        assert_eq!(
+            two.check_or_wait(&request).await.reason(),
+            Reason::Ok,
+            "{check}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edge_that_is_alone_gets_nearly_all_of_the_burst_in_memory() {
     let world = World::with_nodes(1);
     let key = world.state().add_customer("acme", &[rate(100, 50)]);

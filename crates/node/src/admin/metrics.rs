@@ -213,6 +213,16 @@ fn issuer(page: &mut Page, view: &View) {
             "tollgate_issuer_asks_total{{result=\"{result}\"}} {count}"
         ));
     }
+    page.counter(
+        "tollgate_issuer_rates_used_up_total",
+        "Times that more was wanted of a rate than it has, for seconds: edges then refuse without asking.",
+        load(&counts.used_up),
+    );
+    page.counter(
+        "tollgate_issuer_rates_recalled_total",
+        "Times that all shares of a rate were taken back, lest a check be refused: for a while its checks ask.",
+        load(&counts.recalled),
+    );
     page.gauge(
         "tollgate_issuer_divided_rates",
         "Rates that are divided over edges.",

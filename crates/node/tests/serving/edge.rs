@@ -198,6 +198,10 @@ impl Edge {
             void: true,
             demand: 3600,
             cost: 1,
+            urgent: true,
+            pressed: false,
+            needs_share: false,
+            surrendered: 0,
         };
         let ask = Ask {
             number: AskNo(ask),

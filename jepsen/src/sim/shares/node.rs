@@ -58,6 +58,12 @@ impl World {
         if counts.adopted > 0 {
             self.reach(Situation::ShareAdopted);
         }
+        if counts.used_up > 0 {
+            self.reach(Situation::RateUsedUp);
+        }
+        if counts.recalled > 0 {
+            self.reach(Situation::SharesRecalled);
+        }
         if counts.contacts_ended > 0 {
             self.reach(Situation::ContactLost);
         }

@@ -1,0 +1,99 @@
+//! [`Issuer`]: the divider of one slot by itself, always confirmed and without a network, for tests of many accounts.
+
+use tollgate_core::account::{AccountId, Name};
+use tollgate_core::command::{
+    Assign, Command, Entry, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Reply,
+};
+use tollgate_core::divider::{Divider, View};
+use tollgate_core::ids::{Boot, Incarnation, NodeId, Nonce, Slot};
+use tollgate_core::ledger::Ledger;
+use tollgate_core::share::Bound;
+use tollgate_core::time::{LedgerTime, Mono, Sent};
+
+/// A customer of the slot.
+pub(crate) const ACME: &str = "acme";
+/// As long as an idle account is remembered, and the longest that anything waits besides.
+pub(crate) const LONG_MS: u64 = 120_000;
+
+/// See the module's text.
+pub(crate) struct Issuer {
+    pub(crate) ledger: Ledger,
+    pub(crate) divider: Divider,
+    /// Those whose sessions are open.
+    pub(crate) edges: Vec<Boot>,
+    pub(crate) now: Mono,
+    /// Of every account.
+    bound: Bound,
+}
+
+pub(crate) fn account(customer: &str, address: u32) -> AccountId {
+    let address = std::net::Ipv4Addr::from(address);
+    AccountId::parse(&format!("live/{customer}/free/ip={address}/burst/open")).unwrap()
+}
+
+impl Issuer {
+    pub(crate) fn new(edges: usize, bound: Bound) -> Self {
+        let mut ledger = Ledger::new(Incarnation(1));
+        let mut tell = |command| {
+            let index = ledger.index() + 1;
+            let time = LedgerTime(index);
+            let commands = vec![command];
+            ledger.apply(index, &Entry { time, commands }).remove(0)
+        };
+        let (node, nonce) = (NodeId(1), Nonce(1));
+        let Reply::OpenNode(OpenNodeReply::Boot(boot)) =
+            tell(Command::OpenNode(OpenNode { node, nonce }))
+        else {
+            panic!("no boot")
+        };
+        let open = |edge: usize| {
+            let open = OpenSession {
+                session: None,
+                nonce: Nonce(edge as u64),
+                identity: Name::new(&format!("e{edge}")).unwrap(),
+                incarnation: Incarnation(1),
+            };
+            match tell(Command::OpenSession(open)) {
+                Reply::OpenSession(OpenSessionReply::Opened { boot, .. }) => boot,
+                other => panic!("{other:?}"),
+            }
+        };
+        let edges = (1..=edges).map(open).collect();
+        let slot = Slot::of(ACME);
+        let slots = vec![(slot, ledger.route(slot).epoch)];
+        let index = ledger.index() + 1;
+        let assign = Command::Assign(Assign { slots, node, boot });
+        let time = LedgerTime(index);
+        let commands = vec![assign];
+        ledger.apply(index, &Entry { time, commands });
+        let mut issuer = Self {
+            ledger,
+            divider: Divider::new(node, boot),
+            edges,
+            now: Mono(1),
+            bound,
+        };
+        // The epoch opens, and buckets fill.
+        issuer.wait(5 * LONG_MS);
+        issuer
+    }
+
+    pub(crate) fn with<R>(&mut self, what: impl FnOnce(&mut Divider, Mono, &View<'_>) -> R) -> R {
+        let bounds = |_: &AccountId| Some(self.bound);
+        let view = View {
+            ledger: &self.ledger,
+            bounds: &bounds,
+            confirmed: Some(Sent(self.now)),
+        };
+        what(&mut self.divider, self.now, &view)
+    }
+
+    pub(crate) fn wait(&mut self, ms: u64) {
+        let until = self.now.plus_ms(ms);
+        while self.now < until {
+            self.now = self.now.plus_ms(250);
+            self.with(|divider, now, view| divider.handle_timeout(now, view));
+            while self.divider.poll().is_some() {}
+        }
+    }
+}
