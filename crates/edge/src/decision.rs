@@ -241,6 +241,15 @@ impl Outcome {
     pub const fn is_allowed(&self) -> bool {
         self.reason.verdict().is_allowed()
     }
+
+    /// The issuer of a rate, by its place in the plan, has refused. What the edge's own share says of that rate stands.
+    pub(crate) fn refuse_as_too_fast(&mut self, limit: usize, retry_ms: u64) {
+        if self.reason != Reason::RateLimited {
+            self.reason = Reason::RateLimited;
+            self.retry_after_ms = Some(retry_ms);
+            self.refused_by = u8::try_from(limit).ok();
+        }
+    }
 }
 
 /// The answer to a check.

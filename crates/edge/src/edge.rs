@@ -408,6 +408,8 @@ impl Edge {
         // Rates whose issuer let this check pass, and until when.
         let (mut passed, mut passed_until) = (Passed::default(), Mono(u64::MAX));
         while let Some(lacking) = cold {
+            // The rate whose issuer refused this check, and when it may come again.
+            let mut too_fast = None;
             let woken = if matches!(lacking, Lacking::Ready) {
                 // What was published may be older than what was looked at.
                 tokio::time::sleep_until(deadline.min(Instant::now() + LOOK_AGAIN)).await;
@@ -434,6 +436,9 @@ impl Edge {
                     passed.add(limit);
                     passed_until = passed_until.min(asked_at.plus_ms(ASK_TTL_MS));
                 }
+                if let Ok(Ok(Told::TooFast(retry_ms))) = told {
+                    too_fast = asks_for.map(|limit| (limit, retry_ms));
+                }
                 match told {
                     // Whoever has a share has an answer of its own.
                     Ok(Ok(Told::Unanswered)) => outcome.reason == Reason::Unavailable,
@@ -450,6 +455,10 @@ impl Edge {
             // Also when nobody woke it: it may be there by now.
             (decision, cold, taken) =
                 self.look(request, mode, |purse, now| take(purse, now, passed));
+            if let (Some(_), Some((limit, retry_ms))) = (&cold, too_fast) {
+                decision.outcome.refuse_as_too_fast(limit, retry_ms);
+                break;
+            }
             match &cold {
                 None => return (decision, taken),
                 Some(lacking) if !woken => {

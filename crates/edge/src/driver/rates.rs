@@ -134,17 +134,24 @@ impl Rates {
                 look_again(wake);
             }
             AskEnd::Refused(refused) => {
-                if let Some(cell) = self.sharer.cell(&account) {
-                    if !cell.is_of_permits() {
-                        cell.refuse(refused);
-                    } else if cell.note_vain(now) >= PERMITS_COME_MS {
-                        let soon = now.plus_ms(DIVIDE_MS);
-                        cell.refuse(Refused {
-                            until: soon,
-                            comes_at: soon,
-                            ..refused
-                        });
-                    }
+                let Some(cell) = self.sharer.cell(&account) else {
+                    return look_again(wake);
+                };
+                let soon = now.plus_ms(DIVIDE_MS);
+                if !cell.is_of_permits() {
+                    cell.refuse(refused);
+                    // Where too many wait it names no time.
+                    let comes_at = Some(refused.comes_at).filter(|at| *at > now);
+                    // Nobody waits any more: as good.
+                    let _ = wake.send(Told::TooFast(comes_at.unwrap_or(soon).since_ms(now)));
+                    return;
+                }
+                if cell.note_vain(now) >= PERMITS_COME_MS {
+                    cell.refuse(Refused {
+                        until: soon,
+                        comes_at: soon,
+                        ..refused
+                    });
                 }
                 look_again(wake);
             }

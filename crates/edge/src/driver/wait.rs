@@ -25,6 +25,9 @@ pub(crate) enum Told {
     LookAgain,
     /// That the rate it asked for lets it pass, once and now.
     Passes,
+    /// That the rate it asked for has too little for it, and in how many ms it may come again. It is not to ask a second time:
+    /// whoever waits for longer than `cold_deadline` may pass as if nobody could be asked.
+    TooFast(u64),
     /// That no issuer answered what it asked of a rate or of permits: the slot may be moving.
     Unanswered,
     /// That too many ask at once. It is not to pass for that, whatever its limits say of times when nobody can be asked.

@@ -3,7 +3,7 @@
 use crate::world::{DEADLINE, World, allow, limit, ready, until};
 use std::time::{Duration, Instant};
 use tollgate_core::account::Per;
-use tollgate_core::catalog::{Allowance, Limit, Pace};
+use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, Pace};
 use tollgate_core::ids::NodeId;
 use tollgate_core::rate::Rate;
 use tollgate_edge::{CheckRequest, Cost, Edge, EdgeConfig, LimitKind, LimitState, Reason};
@@ -243,4 +243,37 @@ async fn a_check_that_waits_while_its_slot_moves_asks_the_next_issuer() {
         matches!(decision.reason(), Reason::Ok | Reason::RateLimited),
         "{decision:?}"
     );
+}
+
+/// Checks that wait behind others until their time is over were answered for: the issuer serves all that the rate allows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_presses_a_rate_that_is_asked_for_does_not_pass_for_an_outage() {
+    let world = World::with_nodes(1);
+    // Too small to be divided, and so fast that its issuer refuses none of the asks that are under way.
+    let pace = Limit {
+        on_unavailable: OnUnavailable::Allow,
+        ..rate(200, 1)
+    };
+    let key = world.state().add_customer("acme", &[pace]);
+    let config = EdgeConfig {
+        cold_deadline: Duration::from_secs(4),
+        ..world.config("e")
+    };
+    let edge = ready(config).await;
+    until("the caller is known", || {
+        edge.check(&CheckRequest::new(&key)).customer().is_some()
+    })
+    .await;
+    let mut checks = tokio::task::JoinSet::new();
+    for _ in 0..1000 {
+        let (edge, key) = (edge.clone(), key.clone());
+        checks.spawn(async move { edge.check_or_wait(&CheckRequest::new(&key)).await });
+    }
+    for decision in checks.join_all().await {
+        if decision.reason() != Reason::Ok {
+            assert_eq!(decision.reason(), Reason::RateLimited);
+            assert_eq!(decision.refused_by().unwrap().as_str(), "pace");
+            assert!(decision.outcome.retry_after_ms > Some(0));
+        }
+    }
 }
