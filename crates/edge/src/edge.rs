@@ -324,13 +324,12 @@ impl Edge {
     }
 
     /// Counts use that has happened already. What the caller's quotas have no units for counts as well, as
-    /// [`Reason::Overage`]; its rates and permits are not asked. Whatever is not allowed was not counted: say it again.
+    /// [`Reason::Overage`], or as [`Reason::Emergency`] where no issuer answers, whatever `on_unavailable` says; its rates
+    /// and permits are not asked. Whatever is not allowed was not counted: where it is `unavailable`, say it again.
     pub async fn record(&self, request: &CheckRequest<'_>) -> Decision {
         let all_rates = Passed::all();
         let take = |purse: &Purse, _, _| purse.take(request.cost.units(), all_rates);
-        let (decision, _) = self
-            .wait(request, Mode::Take, take, Otherwise::Refuse)
-            .await;
+        let (decision, _) = self.wait(request, Mode::Take, take, Otherwise::Count).await;
         if decision.reason() != Reason::QuotaExceeded {
             return decision;
         }
@@ -338,7 +337,7 @@ impl Edge {
             self.bring_the_rest(principal, request.cost.units()).await;
         }
         let now = clock::of_checks();
-        let Some(principal) = self.view.record(now, request) else {
+        let Some(principal) = self.view.record(now, request, Reason::Overage) else {
             return decision;
         };
         self.on_purpose(now, principal, Reason::Overage)
@@ -397,10 +396,10 @@ impl Edge {
         if cold.is_none() {
             return (decision, taken);
         }
-        let goes_on = otherwise == Otherwise::GoOn;
+        let goes_on = otherwise != Otherwise::Refuse;
         if goes_on
             && (matches!(cold, Some(Lacking::Ready)) || self.is_in_vain(request, &decision.outcome))
-            && let Some(decision) = self.go_on_or_wait(request, mode).await
+            && let Some(decision) = self.go_on_or_wait(request, mode, otherwise).await
         {
             return (decision, None);
         }
@@ -467,7 +466,7 @@ impl Edge {
                     break;
                 }
                 Some(_) if goes_on && self.is_in_vain(request, &decision.outcome) => {
-                    if let Some(decision) = self.go_on(request, mode) {
+                    if let Some(decision) = self.go_on(request, mode, otherwise) {
                         return (decision, None);
                     }
                 }
@@ -476,7 +475,7 @@ impl Edge {
         }
         if goes_on
             && decision.reason() == Reason::Unavailable
-            && let Some(decision) = self.go_on_or_wait(request, mode).await
+            && let Some(decision) = self.go_on_or_wait(request, mode, otherwise).await
         {
             return (decision, None);
         }
@@ -491,16 +490,30 @@ impl Edge {
     }
 
     /// The decision of the caller's limits for when nobody can be asked.
-    fn go_on(&self, request: &CheckRequest<'_>, mode: Mode) -> Option<Decision> {
+    fn go_on(
+        &self,
+        request: &CheckRequest<'_>,
+        mode: Mode,
+        otherwise: Otherwise,
+    ) -> Option<Decision> {
         let now = clock::of_checks();
-        let principal = self.view.go_on(now, request, mode)?;
+        let principal = match otherwise {
+            Otherwise::Refuse => None,
+            Otherwise::GoOn => self.view.go_on(now, request, mode),
+            Otherwise::Count => self.view.record(now, request, Reason::Emergency),
+        }?;
         Some(self.on_purpose(now, principal, Reason::Emergency))
     }
 
     /// As [`Edge::go_on`], but waits until the check's caller is in the view: where it rested, and where the check names
     /// somebody within it, the driver needs no node for that.
-    async fn go_on_or_wait(&self, request: &CheckRequest<'_>, mode: Mode) -> Option<Decision> {
-        let mut decision = self.go_on(request, mode);
+    async fn go_on_or_wait(
+        &self,
+        request: &CheckRequest<'_>,
+        mode: Mode,
+        otherwise: Otherwise,
+    ) -> Option<Decision> {
+        let mut decision = self.go_on(request, mode, otherwise);
         // First the credential's caller, then the one within it.
         for _ in 0..2 {
             if decision.is_some() {
@@ -512,7 +525,7 @@ impl Edge {
             }
             // Also when nobody woke it: it may be there by now.
             let _ = tokio::time::timeout(self.cold_deadline, woken).await;
-            decision = self.go_on(request, mode);
+            decision = self.go_on(request, mode, otherwise);
         }
         decision
     }
@@ -601,7 +614,7 @@ impl Edge {
         let (ask, answer) = match lacking {
             Lacking::Ready => {
                 if !waits {
-                    if let Some(decision) = self.go_on(request, Mode::Take) {
+                    if let Some(decision) = self.go_on(request, Mode::Take, Otherwise::GoOn) {
                         return decision.outcome;
                     }
                     self.bring(request, None);
@@ -675,7 +688,7 @@ impl Edge {
         }
         if !waits
             && self.is_in_vain(request, &answer.outcome)
-            && let Some(decision) = self.go_on(request, Mode::Take)
+            && let Some(decision) = self.go_on(request, Mode::Take, Otherwise::GoOn)
         {
             return decision.outcome;
         }
@@ -785,6 +798,8 @@ enum Otherwise {
     Refuse,
     /// Its limits say: see [`View::go_on`].
     GoOn,
+    /// It has happened, and counts.
+    Count,
 }
 
 /// What a check lacks, taken out of the view so that it can be asked for.

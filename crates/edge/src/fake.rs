@@ -342,7 +342,9 @@ impl FakeEdge {
             purse.take(request.cost.units(), Passed::all())
         });
         let now = Mono(self.now_ms.load(Ordering::Relaxed));
-        if decision.reason() == Reason::QuotaExceeded && self.view.record(now, request).is_some() {
+        if decision.reason() == Reason::QuotaExceeded
+            && self.view.record(now, request, Reason::Overage).is_some()
+        {
             decision.outcome = Outcome {
                 reason: Reason::Overage,
                 retry_after_ms: None,

@@ -431,8 +431,13 @@ impl View {
     /// Counts use that has happened, of every quota what there is and the rest without a lease; `None` of callers that
     /// are not known.
     #[cold]
-    pub(crate) fn record(&self, now: Mono, request: &CheckRequest<'_>) -> Option<Arc<Principal>> {
-        self.decide_anyway(now, request, Reason::Overage, |principal| {
+    pub(crate) fn record(
+        &self,
+        now: Mono,
+        request: &CheckRequest<'_>,
+        reason: Reason,
+    ) -> Option<Arc<Principal>> {
+        self.decide_anyway(now, request, reason, |principal| {
             self.count_anyway(principal, request.cost.units(), |_| true)
         })
     }

@@ -231,3 +231,33 @@ async fn checks_go_on_without_waiting_while_their_issuer_alone_is_silent() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn use_that_has_happened_is_billed_though_nobody_can_be_asked() {
+    let world = World::with_nodes(1);
+    let limits = [stating(OnUnavailable::Deny)];
+    let key = world.state().add_customer("acme", &limits);
+    let config = EdgeConfig {
+        max_stale: Duration::from_secs(2),
+        cold_deadline: Duration::from_millis(50),
+        ..world.config("e")
+    };
+    let edge = ready(config).await;
+    until("it is known", || {
+        edge.check(&CheckRequest::new(&key)).is_allowed()
+    })
+    .await;
+    world.state().mute(NodeId(1));
+    let used = CheckRequest::new(&key).with_cost(Cost::new(QUOTA / 4).unwrap());
+    // First it lacks units, then a view that is proved as well.
+    assert_eq!(edge.record(&used).await.reason(), Reason::Emergency);
+    until("nobody is there", || !edge.status().ready).await;
+    assert_eq!(edge.record(&used).await.reason(), Reason::Emergency);
+    let stranger = world.state().add_key("acme");
+    let unknown = edge.record(&CheckRequest::new(&stranger)).await;
+    assert_eq!(unknown.reason(), Reason::Unavailable, "whom to bill?");
+    world.state().hear(NodeId(1));
+    assert!(edge.close(DEADLINE).await.closed);
+    let (state, all) = (world.state(), 1 + QUOTA / 2);
+    assert_eq!((state.sums().0, state.used()), (all, all));
+}
