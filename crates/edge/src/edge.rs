@@ -16,6 +16,7 @@ use crate::link::{Introduction, Link};
 use crate::principal::{LimitCell, Principal};
 use crate::purse::{Passed, Purse, Short};
 use crate::reservations::{ReservationId, SettleError};
+use crate::share::ShareCell;
 use crate::status::{Left, SessionState, Status};
 use crate::subject;
 use crate::view::{Answer, Cold, Mode, View, look};
@@ -406,6 +407,7 @@ impl Edge {
         let deadline = Instant::now() + self.cold_deadline;
         // Rates whose issuer let this check pass, and until when.
         let (mut passed, mut passed_until) = (Passed::default(), Mono(u64::MAX));
+        let mut lacked = Passed::default();
         while let Some(lacking) = cold {
             // The rate whose issuer refused this check, and when it may come again.
             let mut too_fast = None;
@@ -419,6 +421,7 @@ impl Edge {
             } else {
                 let (wake, woken) = oneshot::channel();
                 let asks_for = lacking.rate();
+                asks_for.inspect(|limit| lacked.add(*limit));
                 let asked_at = clock::now();
                 let outcome = self.ask(request, lacking, Some(wake));
                 let told = tokio::time::timeout_at(deadline, woken).await;
@@ -449,7 +452,7 @@ impl Edge {
             }
             let mode = match mode {
                 Mode::Peek => Mode::Peek,
-                Mode::Take | Mode::TakeOn(_) => Mode::TakeOn(passed),
+                Mode::Take | Mode::Again { .. } => Mode::Again { passed, lacked },
             };
             // Also when nobody woke it: it may be there by now.
             (decision, cold, taken) =
@@ -622,9 +625,15 @@ impl Edge {
                 return self.counted(waits, self.outcome(Reason::Unavailable));
             }
             Lacking::Pace {
-                account, answer, ..
+                account,
+                cell,
+                answer,
+                ..
             } => {
                 let cost = request.cost.units();
+                if !waits && !cell.is_lack_news(clock::now(), cost) {
+                    return self.meanwhile(request, answer.outcome);
+                }
                 (
                     Ask::Pace {
                         account,
@@ -686,13 +695,20 @@ impl Edge {
                 let _ = wake.send(Told::Busy);
             }
         }
-        if !waits
-            && self.is_in_vain(request, &answer.outcome)
+        match waits {
+            true => answer.outcome,
+            false => self.meanwhile(request, answer.outcome),
+        }
+    }
+
+    /// What becomes of a check that does not wait for what was asked.
+    fn meanwhile(&self, request: &CheckRequest<'_>, outcome: Outcome) -> Outcome {
+        if self.is_in_vain(request, &outcome)
             && let Some(decision) = self.go_on(request, Mode::Take, Otherwise::GoOn)
         {
             return decision.outcome;
         }
-        self.counted(waits, answer.outcome)
+        self.counted(false, outcome)
     }
 
     fn counted(&self, waits: bool, outcome: Outcome) -> Outcome {
@@ -822,6 +838,7 @@ enum Lacking {
     Pace {
         limit: usize,
         account: AccountId,
+        cell: ShareCell,
         answer: Answer,
     },
     Units {
@@ -864,13 +881,14 @@ fn lacking(cold: Cold, answer: Answer, who: Option<&Purse>, request: &CheckReque
             accounts: purse.principal().short_of(request.cost.units()),
             answer,
         },
-        (Cold::Paced(limit), Some(purse)) => match purse.principal().who().limits.get(limit) {
-            Some(PrincipalLimit { account, .. }) => Lacking::Pace {
+        (Cold::Paced(limit), Some(purse)) => match purse.principal().cells().nth(limit) {
+            Some((PrincipalLimit { account, .. }, LimitCell::Share(cell))) => Lacking::Pace {
                 limit,
                 account: account.clone(),
+                cell: cell.clone(),
                 answer,
             },
-            None => Lacking::Ready,
+            _ => Lacking::Ready,
         },
         (Cold::Short | Cold::Paced(_), None) => Lacking::Ready,
     }

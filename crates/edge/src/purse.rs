@@ -41,7 +41,7 @@ impl Short {
     }
 }
 
-/// Rates that need not be taken from, by their places: their issuer let this check pass.
+/// Some limits of a caller, by their places. Mostly rates that need not be taken from: their issuer let this check pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Passed(u16);
 
@@ -657,7 +657,7 @@ pub(crate) mod tests {
     }
 
     /// A caller with a limit for each letter: `r` a rate, `q` a quota; the accounts of quotas are of this day.
-    fn limited(limits: &str, day: &str) -> Arc<Who> {
+    pub(crate) fn limited(limits: &str, day: &str) -> Arc<Who> {
         let accounts = limits.char_indices().map(|(at, kind)| match kind {
             'r' => format!("live/acme/-/key=k1/rate-{at}/open"),
             _ => format!("live/acme/-/key=k1/{day}-{at}/open"),

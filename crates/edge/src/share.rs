@@ -13,6 +13,10 @@ use tollgate_core::sharer::{Cell, Deadline, Refused};
 use tollgate_core::time::Mono;
 use tollgate_counters::{Contacts, PLACES, PermitRef, Place, RateRef, RateShort};
 
+/// How often the driver hears of checks of one account that lack units and do not wait. Its queue is everybody's, and one
+/// thread refuses far more checks than the driver takes in.
+pub(crate) const LACK_NEWS_MS: u64 = 50;
+
 pub(crate) const NS_PER_MS: u64 = 1_000_000;
 const CONTACT_TTL_NS: u64 = CONTACT_TTL_MS * NS_PER_MS;
 
@@ -130,6 +134,9 @@ pub(crate) enum Shared {
 struct IssuersWord {
     /// Units of checks that found too little here.
     lacked: AtomicU64,
+    /// Until when, in ms, the driver need not hear of another one that does not wait and wants so many units at most.
+    told_until: AtomicU64,
+    told_cost: AtomicU64,
     /// Until when nobody needs to ask the issuer, in ms, who wants at least so many units, and when they will be there;
     /// written by the driver.
     refused_until: AtomicU64,
@@ -178,6 +185,20 @@ impl ShareCell {
     /// A check found too little here.
     pub(crate) fn note_lack(&self, units: Units) {
         self.word.lacked.fetch_add(units, Ordering::Relaxed);
+    }
+
+    /// Whether the driver is to hear of a check that lacks units and does not wait: see [`LACK_NEWS_MS`].
+    pub(crate) fn is_lack_news(&self, now: Mono, cost: Units) -> bool {
+        // ORDERING: Relaxed: threads that meet here tell of one check more, or of one a little later.
+        let word = &self.word;
+        let is_news = now.0 >= word.told_until.load(Ordering::Relaxed)
+            || cost > word.told_cost.load(Ordering::Relaxed);
+        if is_news {
+            word.told_cost.store(cost, Ordering::Relaxed);
+            word.told_until
+                .store(now.plus_ms(LACK_NEWS_MS).0, Ordering::Relaxed);
+        }
+        is_news
     }
 
     /// The issuer said that it has too little.

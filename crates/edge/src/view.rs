@@ -45,8 +45,13 @@ pub(crate) struct Denial {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Take,
-    /// As `Take`, once the issuers of these rates have let the check pass.
-    TakeOn(Passed),
+    /// As `Take`, by a check that has waited.
+    Again {
+        /// Rates whose issuers have let it pass.
+        passed: Passed,
+        /// Those that it has lacked units of before: there it counts as demand already.
+        lacked: Passed,
+    },
     Peek,
 }
 
@@ -260,17 +265,18 @@ impl View {
             // It can never pass, however long it waits.
             return refused(None);
         }
-        if mode != Mode::Peek {
+        let (passed, is_new) = match mode {
+            Mode::Take => (Passed::default(), true),
+            Mode::Again { passed, lacked } => (passed, !lacked.has(limit)),
+            Mode::Peek => (Passed::default(), false),
+        };
+        if is_new {
             cell.note_lack(cost);
         }
         let now = clock::now();
         if let Some(retry) = cell.refused_for_ms(now, cost) {
             return refused(Some(sooner(retry, wait_ms)));
         }
-        let passed = match mode {
-            Mode::TakeOn(passed) => passed,
-            Mode::Take | Mode::Peek => Passed::default(),
-        };
         if let Some((rate, retry)) = refused_by_a_rate(principal, now, cost, passed) {
             let answer = self.final_answer(Some(stale_ms), Reason::RateLimited, Some(retry));
             return answer.by(rate);
@@ -397,7 +403,9 @@ impl View {
             goes_on(principal.who())
                 && match mode {
                     Mode::Peek => has_anyway(principal, units, may_lack),
-                    Mode::Take | Mode::TakeOn(_) => self.count_anyway(principal, units, may_lack),
+                    Mode::Take | Mode::Again { .. } => {
+                        self.count_anyway(principal, units, may_lack)
+                    }
                 }
         })
     }
@@ -877,7 +885,10 @@ mod tests {
         let answer_on = |passed| {
             let take = |purse: &Purse| purse.take(1, passed);
             let answer = |answer: Answer, _: Option<&Purse>, _| answer;
-            let mode = Mode::TakeOn(passed);
+            let mode = Mode::Again {
+                passed,
+                lacked: passed,
+            };
             view.decide(Mono(20), &CheckRequest::new("k1"), mode, take, answer)
         };
         let answer = || answer_on(Passed::default());

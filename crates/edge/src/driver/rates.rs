@@ -205,3 +205,73 @@ impl Driver {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::known::Origin;
+    use super::super::unsupplied::driver;
+    use super::super::{ASKS_MAX, Ask};
+    use super::*;
+    use crate::credential::Presented;
+    use crate::decision::{CheckRequest, Cost, Reason};
+    use crate::purse::tests::limited;
+    use crate::share::LACK_NEWS_MS;
+    use crate::{Edge, clock};
+    use tokio::sync::mpsc;
+    use tollgate_core::sharer::Cell as _;
+
+    /// An edge that knows the caller `k1` and has no share of its rate; that rate's cell; and what checks ask of the driver.
+    fn without_a_share() -> (Edge, ShareCell, mpsc::Receiver<Ask>) {
+        let (now, who) = (clock::now(), limited("r", "monday"));
+        let mut driver = driver(now, 600_000);
+        let origin = Origin::Presented(Presented {
+            key: who.key.clone(),
+            environment: who.environment,
+            secret_sha256: [0; 32],
+            slot: Slot::of("acme"),
+        });
+        driver.set_up(now, driver.view.hash("k1"), who.clone(), origin);
+        let cell = driver.rates.sharer.cell(&who.limits[0].account).cloned();
+        let (asks, asked) = mpsc::channel(ASKS_MAX);
+        let edge = Edge::with_driver(driver.view.clone(), asks, driver.status.subscribe());
+        (edge, cell.unwrap(), asked)
+    }
+
+    #[tokio::test]
+    async fn a_check_is_demand_once_however_often_it_looks() {
+        let (edge, cell, mut asked) = without_a_share();
+        let issuer = async {
+            for told in [Told::LookAgain, Told::Unanswered, Told::TooFast(7)] {
+                let (wake, _) = asked.recv().await.unwrap().into_asker();
+                wake.unwrap().send(told).unwrap();
+            }
+        };
+        let request = CheckRequest::new("k1");
+        let (decision, ()) = tokio::join!(edge.check_or_wait(&request), issuer);
+        assert_eq!(decision.reason(), Reason::RateLimited);
+        assert_eq!(decision.outcome.retry_after_ms, Some(7));
+        assert_eq!(cell.wanted(), 1);
+    }
+
+    #[test]
+    fn who_presses_without_waiting_leaves_the_queue_to_others() {
+        const CHECKS: u64 = 2000;
+        let (edge, cell, mut asked) = without_a_share();
+        let (request, began) = (CheckRequest::new("k1"), clock::now());
+        (0..CHECKS).for_each(|_| assert!(!edge.check(&request).is_allowed()));
+        let most = 1 + clock::now().since_ms(began) / LACK_NEWS_MS;
+        let told = std::iter::from_fn(|| asked.try_recv().ok()).count() as u64;
+        assert!((1..=most).contains(&told), "{told} of at most {most}");
+        assert_eq!(cell.wanted(), CHECKS, "all are demand");
+        assert!(
+            !edge
+                .check(&request.with_cost(Cost::new(2).unwrap()))
+                .is_allowed()
+        );
+        let larger = asked.try_recv();
+        assert!(
+            matches!(larger, Ok(Ask::Pace { cost: 2, .. })),
+            "it is news"
+        );
+    }
+}
