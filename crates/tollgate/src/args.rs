@@ -611,7 +611,7 @@ pub struct Backtest {
     #[arg(long, value_name = "NAME")]
     pub time_zone: Option<String>,
     /// How far a line may lie behind the newest before it and still be put in order. What lies further behind is left
-    /// out, counted and shown.
+    /// out, counted and shown; beyond 100 lines and 1 % of the log that is a failure.
     #[arg(long, value_name = "SECONDS", default_value_t = 300,
         value_parser = clap::value_parser!(u32).range(..=i64::from(REORDER_S_MAX)))]
     pub reorder: u32,

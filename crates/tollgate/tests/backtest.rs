@@ -361,9 +361,17 @@ fn order_in_the_log_does_not_matter_within_the_bound() {
         "{said}"
     );
     assert!(
-        said.contains("more than were judged: the log is not in order of time"),
+        said.contains("too many to go by the rest: the log is not in order of time"),
         "{said}"
     );
+
+    // One line of next year makes all after it late.
+    let mut lines: Vec<String> = log.lines().map(str::to_owned).collect();
+    lines[8999] = lines[8999].replace("/2015:", "/2016:");
+    let ahead = desk.file("ahead.log", &lines.join("\n"));
+    let (exit, said) = fails(&[&ahead, "--plan", &plan]);
+    assert_eq!(exit, Some(1));
+    assert!(said.contains("ahead.log, line 9000)"), "{said}");
 }
 
 fn line(client: &str, user: &str, time: &str) -> String {

@@ -80,15 +80,24 @@ pub fn run(format: Format, args: &Args) -> Result<(), Failure> {
         }
     }
     let late = report.left_out.late;
-    if late > report.requests {
+    if late
+        > (report.requests / LATE_PART)
+            .max(LATE_FEW)
+            .min(report.requests)
+    {
         return Err(Failure::failed(format!(
-            "{} requests were left out, more than were judged: the log is not in order of time; sort it, or give a \
+            "{} requests were left out, too many to go by the rest: the log is not in order of time; sort it, or give a \
              larger --reorder",
             number(late)
         )));
     }
     Ok(())
 }
+
+/// A backtest fails that leaves out more than this part of what it judges (a hundredth) for coming late, unless those are
+/// so few.
+const LATE_PART: u64 = 100;
+const LATE_FEW: u64 = 100;
 
 /// Says how fast logs were read and judged, where that took long enough to be of interest.
 fn tell_pace(format: Format, sources: &[Source], took: Duration) {
@@ -151,11 +160,11 @@ fn tell(source: &Source, reorder_s: u32) {
     for bad in source.log.tally().bad_lines() {
         warn(format!("{name}: {bad}"));
     }
-    if let Some((line, late)) = &source.first_late {
+    if let Some((line, late, newest)) = &source.first_late {
         let lines = number(source.late);
         warn(format!(
             "{name}: {lines} lines out of order by more than --reorder {reorder_s} were left out, the first is line \
-             {line}: {late}"
+             {line}: {late} ({newest})"
         ));
     }
 }

@@ -21,8 +21,9 @@ pub(super) struct Source {
     pub(super) unnamed: u64,
     /// Requests that came too late to be judged.
     pub(super) late: u64,
-    /// The first of them, by the number of its line.
-    pub(super) first_late: Option<(u64, Late)>,
+    /// The first of them, by the number of its line; and where the newest request before it stands, which may be the one
+    /// that is wrong.
+    pub(super) first_late: Option<(u64, Late, String)>,
     /// Why it ended early.
     pub(super) failed: Option<ReadError>,
 }
@@ -89,17 +90,21 @@ pub(super) fn read(
             heads.push(Reverse((at, place, subject)));
         }
     }
-    let mut read = 0;
+    let (mut read, mut newest) = (0, (Second(0), 0, 0));
     while let Some(mut head) = heads.peek_mut() {
         let Reverse((at, place, subject)) = *head;
-        let source = &mut sources[place];
-        if let Err(late) = backtest.request(at, subject) {
-            source.late += 1;
-            source
-                .first_late
-                .get_or_insert((source.log.tally().lines(), late));
+        if at > newest.0 {
+            newest = (at, place, sources[place].log.tally().lines());
         }
-        match source.next(by, &mut subjects, backtest)? {
+        if let Err(late) = backtest.request(at, subject) {
+            sources[place].late += 1;
+            if sources[place].first_late.is_none() {
+                let newest = format!("{}, line {}", sources[newest.1].name, newest.2);
+                let line = sources[place].log.tally().lines();
+                sources[place].first_late = Some((line, late, newest));
+            }
+        }
+        match sources[place].next(by, &mut subjects, backtest)? {
             Some((at, subject)) => *head = Reverse((at, place, subject)),
             None => {
                 PeekMut::pop(head);
