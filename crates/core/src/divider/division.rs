@@ -31,6 +31,9 @@ const GIVEN_PERCENT: u64 = 99;
 /// For so long after a takeover nothing is recalled: that the bucket here is empty says nothing of the shares.
 const UNRECALLED_MS: u64 = 1000;
 
+/// Nor for so long after a check has asked that is so cheap that all of its kind would be too many round trips.
+const CHEAP_MS: u64 = 60_000;
+
 /// What a look at a division goes by.
 pub(super) struct Look<'a> {
     pub(super) now: Mono,
@@ -64,6 +67,8 @@ pub(super) struct Division {
     pub(super) mode: Mode,
     /// When its bucket began empty.
     opened_at: Mono,
+    /// See [`CHEAP_MS`].
+    cheap_until: Mono,
     beat: Beat,
     divided_at: Option<Mono>,
     /// Whether something changed since.
@@ -89,6 +94,7 @@ impl Division {
             asks: Asks::default(),
             mode: Mode::Shared,
             opened_at: since.unwrap_or(now),
+            cheap_until: Mono(0),
             beat: Beat::default(),
             divided_at: None,
             is_news: false,
@@ -157,6 +163,14 @@ impl Division {
     ) -> Option<AskAnswer> {
         let possible = self.possible(cost);
         self.rows.entry(boot).or_default().note_ask(now, possible);
+        // Edges tell of their largest checks only: that they have cheap ones shows when those ask.
+        if Mode::recalled(now, self.bound.whole(), cost.max(1)).is_none() {
+            self.cheap_until = now.plus_ms(CHEAP_MS);
+            if let Mode::Recalled(_) = self.mode {
+                (self.mode, self.divided_at) = (Mode::Shared, None);
+                self.beat.hurry(now);
+            }
+        }
         self.asks.push(now, boot, number, cost)
     }
 
@@ -268,7 +282,8 @@ impl Division {
 
     /// Takes all shares back before a check is refused whose units may lie at another edge.
     fn recall(&mut self, now: Mono, contacts: &Contacts) {
-        if self.mode != Mode::Shared || now.since_ms(self.opened_at) < UNRECALLED_MS {
+        let not_before = self.opened_at.plus_ms(UNRECALLED_MS).max(self.cheap_until);
+        if self.mode != Mode::Shared || now < not_before {
             return;
         }
         let whole = self.bound.whole();
@@ -307,12 +322,11 @@ impl Division {
         self.divided_at = Some(now);
         self.is_news = false;
         let whole = self.bound.whole();
-        let least = whole.refill.units_per_hour().div_ceil(100);
         // Who is out of touch can be given nothing.
         let asks =
             |boot: &Boot, row: &Row| row.want(now) > 0 && contacts.live(now, *boot).is_some();
         let asker = |row: &Row| Asker {
-            want: row.want(now).max(least),
+            want: row.want(now),
             cost: row.cost,
             served: row.turn(now),
             pressed: row.pressed,

@@ -11,6 +11,11 @@ use crate::share::{DIVIDE_MS, Share};
 /// mean, so in the surplus and in caps they weigh as much.
 const RARE: u64 = 3_600_000 / DIVIDE_MS;
 
+/// Who asks for a rate counts as wanting this part of it at least (a hundredth), so that it has something when its checks
+/// become more; but many that want little no more than the other part together (a tenth), which those lack who want much.
+const LEAST_PART: u64 = 100;
+const ALL_LEAST_PART: u64 = 10;
+
 /// An edge that asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Asker {
@@ -52,8 +57,10 @@ pub(super) fn is_too_small(burst: Units, askers: &[Asker], was: bool) -> bool {
 
 /// The parts of what is divided of a rate, one per edge that asks.
 pub(super) fn of_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
-    let wants: Vec<u64> = askers.iter().map(|asker| asker.want).collect();
     let budget = divided.refill.units_per_hour();
+    let count = u64::try_from(askers.len()).unwrap_or(u64::MAX);
+    let least = budget.div_ceil(LEAST_PART.max(count.saturating_mul(ALL_LEAST_PART)));
+    let wants: Vec<u64> = askers.iter().map(|asker| asker.want.max(least)).collect();
     let refills = with_surplus(budget, &wants, RARE);
     let costs = sum(askers.iter().map(|asker| asker.cost));
     let rest = divided.cap.saturating_sub(costs);
@@ -165,7 +172,7 @@ mod tests {
         );
         check(&of(&[100_000, 300_000]), &expect!["237500+10 712500+28"]);
         // Of rare checks it matters little how rare they seem.
-        check(&of(&[1000, 9000]), &expect!["471000+18 479000+19"]);
+        check(&of(&[1000, 9000]), &expect!["475000+19 475000+19"]);
     }
 
     #[test]

@@ -228,3 +228,14 @@ fn a_takeover_refuses_nobody_who_holds_a_share() {
         assert!(worst <= most);
     }
 }
+
+#[test]
+fn many_edges_that_want_little_leave_a_busy_one_its_rate() {
+    let mut wants = [1; 51];
+    wants[0] = 600;
+    let mut world = world(1, (1000, 1000), &wants);
+    let passed = passed(&mut world, 10 * SECOND);
+    assert_eq!(passed[0].1, 0, "refused, at 65 % of the rate");
+    assert_eq!(world.nodes[0].divider.counts().used_up, 0);
+    check(&mut world);
+}

@@ -82,3 +82,15 @@ fn one_costly_check_recalls_nothing_of_a_fast_rate() {
     world.run(world.now + SECOND);
     assert_eq!(world.nodes[0].divider.counts().recalled, 0);
 }
+
+#[test]
+fn a_fast_rate_stays_divided_though_each_edge_last_lacked_units_for_a_costly_check() {
+    let mut world = world(1, (1000, 1000), &[300, 300]);
+    for edge in &mut world.edges {
+        let now = edge.clock.read(world.now);
+        edge.sharer
+            .handle_want(now, &AccountId::parse(RATE).unwrap(), 100);
+    }
+    world.run(world.now + SECOND);
+    assert_eq!(holders(&world), 2);
+}
