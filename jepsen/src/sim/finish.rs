@@ -468,7 +468,9 @@ impl World {
         let woke = self.now - self.forgets_in_ms();
         let (truth, mut left) = (&self.truth, Vec::new());
         for node in self.nodes.iter().filter(|node| node.up) {
-            let rows = node.ledger.accounts().map(|(account, _)| account);
+            // Late use stays for longer than any run sleeps.
+            let rows = node.ledger.accounts().filter(|(_, row)| row.late == 0);
+            let rows = rows.map(|(account, _)| account);
             let old = rows.filter(|account| truth.is_stale(account, woke, goes_at));
             left.extend(old.map(|account| (account.clone(), format!("a row at n{}", node.number))));
             let books = node.issuer.iter().flat_map(|issuer| issuer.accounts());

@@ -22,6 +22,8 @@ use tollgate_core::time::LedgerTime;
 pub(super) const EARLY_MS: u64 = 60_000;
 /// … until so long after it ended.
 const LATE_MS: u64 = 10_000;
+/// How long a row with late use stays.
+const ADJUSTMENT_KEPT_MS: u64 = 35 * 24 * 3_600_000;
 /// So long after its end its count is final, and what is out lapses. Its row stays for as long again as it lasted.
 const GRACE_MS: u64 = 3_600_000;
 
@@ -235,7 +237,8 @@ impl Naive {
             *lapsed |= row.out > 0;
             (row.closed, row.out) = (true, 0);
             let counter = calendar.counter_of(account);
-            counter.is_none_or(|counter| time < goes_at(&counter))
+            let adjusts = row.late > 0 && time < row.ends + GRACE_MS + ADJUSTMENT_KEPT_MS;
+            adjusts || counter.is_none_or(|counter| time < goes_at(&counter))
         });
     }
 

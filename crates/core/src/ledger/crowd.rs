@@ -1,38 +1,44 @@
 //! [`Crowd`]: how many accounts the users of a licence have, and where that ends.
 //!
 //! Of customers and keys there are as many as the catalog has; of users as many as callers think of. A licence has
-//! [`USER_ACCOUNTS_MAX`] accounts of theirs: whoever comes when there are so many has no limit to lease from, until
-//! windows end whose accounts go. So names that somebody invents fill neither ledgers nor issuers, and no other licence
+//! [`USER_ACCOUNTS_MAX`] accounts of theirs in each window of a limit: whoever comes when there are so many has no limit
+//! to lease from, until the next window. Rows of former ones are kept for a while, and take no room of it. So names that somebody invents fill neither ledgers nor issuers, and no other licence
 //! has less for them. A function of the rows alone: every replica refuses the same ones, restored or not.
 
 use super::{Alarm, Ledger};
 use crate::account::{AccountId, Name};
 use std::collections::BTreeMap;
 
-/// Accounts of single users that one licence has at a time, over all its limits and windows.
+/// Accounts of single users that one licence has in one window of one limit.
 pub const USER_ACCOUNTS_MAX: usize = 100_000;
 
-/// See the module's text.
+/// Rows by licence, and there by limit and window.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Crowd(BTreeMap<Name, usize>);
+pub(super) struct Crowd(BTreeMap<Name, BTreeMap<Box<str>, usize>>);
 
 impl Crowd {
     /// An account has a row now that had none.
     pub(super) fn enter(&mut self, account: &AccountId) {
-        if let Some(Ok(license)) = license_of(account).map(Name::new) {
-            let count = self.0.entry(license).or_default();
+        if let Some((license, window)) = room_of(account)
+            && let Ok(license) = Name::new(license)
+        {
+            let windows = self.0.entry(license).or_default();
+            let count = windows.entry(window.into()).or_default();
             *count = count.saturating_add(1);
         }
     }
 
     /// The row of an account was removed.
     pub(super) fn leave(&mut self, account: &AccountId) {
-        let Some(license) = license_of(account) else {
-            return;
-        };
-        if let Some(count) = self.0.get_mut(license) {
+        if let Some((license, window)) = room_of(account)
+            && let Some(windows) = self.0.get_mut(license)
+            && let Some(count) = windows.get_mut(window)
+        {
             *count = count.saturating_sub(1);
             if *count == 0 {
+                windows.remove(window);
+            }
+            if windows.is_empty() {
                 self.0.remove(license);
             }
         }
@@ -44,16 +50,18 @@ impl Crowd {
         if self.0.is_empty() {
             return false;
         }
-        let count = license_of(account).and_then(|license| self.0.get(license));
+        let count = room_of(account).and_then(|(license, window)| self.0.get(license)?.get(window));
         count.is_some_and(|count| *count >= USER_ACCOUNTS_MAX)
     }
 }
 
-/// The licence that an account counts for here; `None` where it is not a single user's or address's.
-fn license_of(account: &AccountId) -> Option<&str> {
+/// The licence that an account counts for here, and its limit with the window; `None` where it is not a single user's or
+/// address's.
+fn room_of(account: &AccountId) -> Option<(&str, &str)> {
     // Asked for with every limit: the other parts are not looked at.
-    let license = account.as_str().split('/').nth(2);
-    license.filter(|_| account.names_a_caller())
+    let mut parts = account.as_str().splitn(5, '/');
+    let room = (parts.nth(2)?, parts.nth(1)?);
+    account.names_a_caller().then_some(room)
 }
 
 impl Ledger {
@@ -65,7 +73,7 @@ impl Ledger {
     /// Raises the alarm when an account was the last that its licence has room for.
     pub(super) fn watch_crowd(&mut self, account: &AccountId) {
         if self.crowd.is_full_for(account)
-            && let Some(Ok(license)) = license_of(account).map(Name::new)
+            && let Some(Ok(license)) = room_of(account).map(|(license, _)| Name::new(license))
         {
             self.raise(Alarm::Crowded { license });
         }

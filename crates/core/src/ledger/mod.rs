@@ -91,7 +91,7 @@ pub enum Alarm {
         /// The account.
         account: AccountId,
     },
-    /// A licence has as many accounts of users as it may have: whoever comes next is refused.
+    /// A licence has as many accounts of users in a window as it may have: whoever comes next is refused.
     Crowded {
         /// The licence.
         license: Name,

@@ -6,9 +6,11 @@
 //!                         |------------- reports count here ---------|-- as late ones -----| row removed
 //! ```
 //! All on ledger time, so every replica decides alike. Units still out when the count becomes final *lapse*: nobody
-//! can spend them any more. Refuses to send anything at a boundary: edges compute it themselves.
+//! can spend them any more. A row with late use is the adjustment of its window, and stays for [`ADJUSTMENT_KEPT_MS`].
+//! Refuses to send anything at a boundary: edges compute it themselves.
 
 use super::accounts::Row;
+use super::usage::USAGE_RETENTION_HOURS;
 use super::{Alarm, Ledger};
 use crate::account::{AccountId, Environment, Name};
 use crate::calendar::Span;
@@ -22,6 +24,8 @@ pub const EARLY_MS: u64 = 60_000;
 pub const LATE_MS: u64 = 10_000;
 /// How long after its end reports count in a window; longer than an edge admits without the cluster.
 pub const GRACE_MS: u64 = 3_600_000;
+/// How long after its count is final a row stays that has late use: as long as the usage records that bill it.
+pub const ADJUSTMENT_KEPT_MS: u64 = USAGE_RETENTION_HOURS * 3_600_000;
 /// Rows closed or removed by one `Tick`: a few milliseconds of `apply`.
 pub const WINDOWS_PER_TICK_MAX: usize = 4096;
 
@@ -72,6 +76,9 @@ fn due_at(account: &AccountId, row: &Row) -> LedgerTime {
     let closes_at = row.ends_at.plus_ms(GRACE_MS);
     if !row.closed {
         return closes_at;
+    }
+    if row.late > 0 {
+        return closes_at.plus_ms(ADJUSTMENT_KEPT_MS);
     }
     let start = account.parts().window.start();
     closes_at.plus_ms(row.ends_at.since_ms(start))
@@ -158,9 +165,11 @@ impl Ledger {
 
     /// Counts use that came after the count of its window was final.
     pub(super) fn count_late(&mut self, account: &AccountId, units: Units) {
-        self.accounts.update(account, |row| {
-            row.late = row.late.saturating_add(units);
-        });
+        if let Some(row) = self.accounts.get(account).copied() {
+            self.due.remove(account, &row);
+            let late = row.late.saturating_add(units);
+            self.put_row(account.clone(), Row { late, ..row });
+        }
         self.raise(Alarm::Late {
             account: account.clone(),
             units,

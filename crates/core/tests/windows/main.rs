@@ -275,7 +275,10 @@ fn reports_count_until_the_grace_is_over_then_as_late_ones_until_the_row_goes() 
         units: 5,
     };
     assert_eq!(book.ledger.take_alarms(), [late]);
-    book.time = over + GRACE_MS + DAY_MS;
+    book.time = over + GRACE_MS + 35 * DAY_MS - 1;
+    book.apply(Command::Tick);
+    assert_eq!(book.row(DAY), Some([20, 0, 5]), "as long as usage records");
+    book.time += 1;
     book.apply(Command::Tick);
     assert_eq!(book.row(DAY), None);
     book.report(DAY, 2);
@@ -357,10 +360,9 @@ fn a_license_has_accounts_for_so_many_users_and_its_neighbour_has_no_less() {
     assert_eq!(book.acquire(&of("one", "-", 17), 1), Some(1));
     assert_eq!(book.acquire(&of("other", "late", 17), 1), Some(1));
 
-    book.time = MIDNIGHT + 2 * DAY_MS + GRACE_MS;
-    book.apply(Command::Tick);
-    while book.ledger.retention_is_behind() {
-        book.apply(Command::Tick);
+    // The rows of today are kept through all of tomorrow, and take none of its room.
+    book.time = MIDNIGHT + DAY_MS - EARLY_MS;
+    for user in ["u0", "late"] {
+        assert_eq!(book.acquire(&of("one", user, 18), 1), Some(1), "{user}");
     }
-    assert_eq!(book.acquire(&of("one", "late", 19), 1), Some(1));
 }
