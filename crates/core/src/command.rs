@@ -45,6 +45,20 @@ pub enum Command {
     Admin(Box<AdminCommand>),
     /// A node that starts says which pepper it has; the first one named is the cluster's.
     NamePepper(PepperId),
+    /// A node says which edges it misses, and which are back.
+    Attendance(Attendance),
+}
+
+/// See [`Command::Attendance`]; at most [`LINES_MAX`] boots in each list. [`crate::ledger::absence`] says why none of it does
+/// harm that is wrong, late or repeated.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attendance {
+    /// Edges that have been silent: they are absent from now on.
+    pub silent: Vec<Boot>,
+    /// Edges whose absence, under this log index, has lasted longer than any share.
+    pub gone: Vec<(Boot, u64)>,
+    /// Absent edges that were heard.
+    pub back: Vec<Boot>,
 }
 
 /// See [`Command::OpenNode`].
@@ -179,6 +193,8 @@ pub enum Reply {
     Malformed(Arc<str>),
     /// To [`Command::NamePepper`].
     NamePepper(NamePepperReply),
+    /// To a command whose sender sees in its replica what came of it.
+    Noted,
 }
 
 /// Answer to [`OpenNode`].

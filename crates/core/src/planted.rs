@@ -138,6 +138,10 @@ faults! {
     waits_without_drift,
     /// A new epoch opens when the edges have rejoined that are connected.
     rejoin_counts_only_connected_edges,
+    /// No epoch waits for an edge from the moment that a node has missed it.
+    absent_edge_gone_at_once,
+    /// Nodes go on extending the contact of an edge that is absent.
+    absent_edge_stays_in_contact,
     /// What an ended contact held is given to others under a confirmation that is older than the end.
     freed_without_a_new_confirmation,
     /// What an ended contact held is given to others although its edge may still use it under a former epoch.

@@ -11,8 +11,8 @@ use tollgate_core::admin::{AdminCommand, AdminReply, Census, Change, Item};
 use tollgate_core::calendar::StatedCalendar;
 use tollgate_core::catalog::{Allowance, LicenseStatus, Limit, OnUnavailable, PepperId, SecretMac};
 use tollgate_core::command::{
-    Assign, CloseSession, Command, Entry, NamePepperReply, OpenNode, OpenSession, OpenSessionReply,
-    Position, PositionLine, Reply, Report, ReportReply, SpentLine, UsageLine,
+    Assign, Attendance, CloseSession, Command, Entry, NamePepperReply, OpenNode, OpenSession,
+    OpenSessionReply, Position, PositionLine, Reply, Report, ReportReply, SpentLine, UsageLine,
 };
 use tollgate_core::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId, Slot, Units};
 use tollgate_core::ledger::Ledger;
@@ -861,6 +861,11 @@ fn any_command() -> impl Strategy<Value = Command> {
             })
         }),
         1 => Just(Command::Tick),
+        3 => (number(), number(), number(), number()).prop_map(|(silent, gone, since, back)| {
+            Command::Attendance(Attendance {
+                silent: vec![Boot(silent)], gone: vec![(Boot(gone), since)], back: vec![Boot(back)]
+            })
+        }),
         1 => (1..3_u32).prop_map(|pepper| Command::NamePepper(PepperId(pepper))),
         5 => any_change().prop_map(admin),
     ]

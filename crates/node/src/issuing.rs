@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tollgate_core::account::AccountId;
 use tollgate_core::catalog::{Refusal, SecretMac};
-use tollgate_core::command::{Command, PositionReply, Reply};
+use tollgate_core::command::{Attendance, Command, PositionReply, Reply};
 use tollgate_core::divider::{self, Divider, View};
 use tollgate_core::ids::{Boot, NodeId, Slot};
 use tollgate_core::issuer::{Counts, Holdings, Issuer, Output, ResolveLease};
@@ -462,6 +462,17 @@ impl Issuing {
             let boot = shares.boot;
             self.send(boot, |outlet| &outlet.lease, NodeMessage::Shares(shares));
         }
+        while let Some(command) = self.divider.poll_command() {
+            if let Command::Attendance(Attendance { silent, back, .. }) = &command {
+                if !silent.is_empty() {
+                    tracing::warn!(boots = ?silent, "edges are silent: takeovers will soon not wait for them");
+                }
+                if !back.is_empty() {
+                    tracing::info!(boots = ?back, "edges that were absent are back");
+                }
+            }
+            self.propose(command);
+        }
         let Counts {
             granted,
             stranded,
@@ -527,7 +538,7 @@ impl Issuing {
                     drop(back.send(Input::Position(reply)).await);
                 }
                 // The replica has it, too: the issuer looks again when that moves on.
-                Ok(Reply::Tick(_)) => {}
+                Ok(Reply::Tick(_) | Reply::Noted) => {}
                 Ok(other) => {
                     tracing::error!(?other, "the ledger answered a position with something else");
                 }

@@ -19,14 +19,15 @@ use tollgate_core::catalog::{
     SecretMac,
 };
 use tollgate_core::command::{
-    Assign, AssignReply, CloseSession, Command, Entry, LineOutcome, NamePepperReply, OpenNode,
-    OpenNodeReply, OpenSession, OpenSessionReply, Position, PositionLine, PositionOutcome,
-    PositionReply, Reply, Report, ReportReply, SpentLine, UsageLine,
+    Assign, AssignReply, Attendance, CloseSession, Command, Entry, LineOutcome, NamePepperReply,
+    OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Position, PositionLine,
+    PositionOutcome, PositionReply, Reply, Report, ReportReply, SpentLine, UsageLine,
 };
 use tollgate_core::ids::{
     AskNo, Boot, ContactNo, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Rev, Revision, Seq,
     SessionId, Slot,
 };
+use tollgate_core::ledger::absence::Absence;
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::message::{
     AnswerLine, Ask, AskAnswer, Demand, DemandLine, EdgeMessage, Held, Hello, Lease, LeaseAnswer,
@@ -492,6 +493,11 @@ fn commands() -> Vec<Command> {
         Command::Tick,
         Command::Admin(Box::new(admin_command())),
         Command::NamePepper(PepperId(3_000_000_000)),
+        Command::Attendance(Attendance {
+            silent: vec![Boot(301)],
+            gone: vec![(Boot(302), 70_000)],
+            back: vec![Boot(303)],
+        }),
     ]
 }
 
@@ -692,7 +698,7 @@ fn an_entry_is_time_and_commands() {
         commands: commands(),
     };
     let mut expected = encode(&entry.time).unwrap();
-    expected.push(9);
+    expected.push(u8::try_from(commands().len()).unwrap());
     for command in commands() {
         expected.extend(encode(&command).unwrap());
     }
@@ -708,6 +714,18 @@ fn the_peppers_record() {
     let bytes = encode(&record).unwrap();
     assert_eq!(bytes, [8, 0xfc, 0x00, 0x5e, 0xd0, 0xb2]);
     assert_eq!(decode::<Record, BUDGET>(&bytes), Ok(record));
+}
+
+/// That of an edge that is absent, likewise.
+#[test]
+fn an_absent_edges_record() {
+    assert_eq!(encode(&RecordKey::Absence(Boot(3))).unwrap(), [10, 3]);
+    let record = Record::Absence(Absence {
+        since: 7,
+        is_gone: true,
+    });
+    assert_eq!(encode(&record).unwrap(), [10, 7, 1]);
+    assert_eq!(decode::<Record, BUDGET>(&[10, 7, 1]), Ok(record));
 }
 
 /// That of a node that is drained, likewise.
@@ -780,6 +798,7 @@ fn what_applying_answers() {
             Reply::Admin(Box::new(admin_replies().remove(0))),
             Reply::Malformed("no command".into()),
             Reply::NamePepper(pepper_replies[0]),
+            Reply::Noted,
         ],
     );
 }

@@ -35,6 +35,8 @@ situations! {
     ShareAdopted: "an issuer adopts a share of the one before",
     RejoinAfterLateRoute: "an edge hears of a takeover from the issuer that was deposed",
     ContactLost: "an issuer gives to others what an edge held that it lost touch with",
+    EdgeGone: "an edge has been absent for so long that no epoch waits for it",
+    EdgeBack: "an edge that was absent is heard again",
     RequestOutlivesContact: "a request goes on after what allowed it has ended",
     IssuerAsked: "a check passes by its issuer's own bucket",
     RateUsedUp: "a rate is used up, so that edges refuse without asking",

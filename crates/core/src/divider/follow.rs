@@ -7,8 +7,8 @@ use crate::ids::{SessionId, Slot};
 use crate::ledger::Ledger;
 use crate::message::Route;
 use crate::time::Mono;
-use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::sync::Arc;
 
 impl Divider {
     /// Begins a tenure for every slot that is this boot's under another epoch than before, and drops the others.
@@ -37,17 +37,16 @@ impl Divider {
         }
     }
 
-    /// Every session of the registry that is open, connected here or not; `None` where they are too many. One that opens
-    /// later holds nothing of former epochs: whoever knows of it knows of this epoch.
-    fn open_sessions(&self, now: Mono, ledger: &Ledger) -> Option<BTreeSet<SessionId>> {
-        if ledger.sizes().sessions_open > AWAITED_MAX {
-            return None;
-        }
+    /// Every session of the registry that is open and not gone, connected here or not; `None` where they are too many. One that
+    /// opens or comes back later holds nothing of former epochs: whoever knows of it knows of this epoch.
+    fn open_sessions(&self, now: Mono, ledger: &Ledger) -> Option<Arc<[SessionId]>> {
         let only_connected = crate::planted::rejoin_counts_only_connected_edges();
-        let open = ledger.sessions().filter(|(_, session)| {
-            !session.closed && (!only_connected || self.contacts.live(now, session.boot).is_some())
-        });
-        Some(open.map(|(id, _)| id).collect())
+        let expected = ledger.edges_expected();
+        let expected = expected
+            .filter(|(boot, _)| !only_connected || self.contacts.live(now, *boot).is_some());
+        let mut sessions: Vec<SessionId> = expected.map(|(_, session)| session).collect();
+        sessions.sort_unstable();
+        (sessions.len() <= AWAITED_MAX).then(|| sessions.into())
     }
 
     /// Looks again at accounts of customers whose limits may have changed.

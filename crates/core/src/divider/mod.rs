@@ -1,11 +1,13 @@
 //! The divider: the issuer's side of rates and permits, which it divides over edges (docs/protocol.md, "Shares").
 //!
-//! Sans-IO, beside [`crate::issuer`] in the same task. In: `handle_*(now, view, …)`. Out: [`Divider::poll`]. Unlike
+//! Sans-IO, beside [`crate::issuer`] in the same task. In: `handle_*(now, view, …)`. Out: [`Divider::poll`] and
+//! [`Divider::poll_command`]. Unlike
 //! quotas, shares live by time, so this is the one part of an issuer that clocks matter to. What keeps it safe:
 //!
 //! * nothing is given without a confirmation of this node's view that still holds;
 //! * a share counts until its edge keeps to a smaller one, or its contact is over for good (`contacts`);
-//! * a new epoch gives nothing before it knows, or has outlived, what former ones gave (`tenure`).
+//! * a new epoch gives nothing before it knows, or has outlived, what former ones gave (`tenure`);
+//! * it does not wait for an edge that has been absent for longer than any share lives (`attendance`).
 //!
 //! `division` keeps the sum. Costs: an account that nobody asks for is forgotten a minute after the last word of an
 //! edge, and once its bucket is full; until then it is looked at when something moves (`beat`), and not else. Users and addresses
@@ -13,6 +15,7 @@
 
 mod agenda;
 mod asks;
+mod attendance;
 mod beat;
 mod contacts;
 mod crowd;
@@ -28,7 +31,7 @@ pub use asks::{ACCOUNT_ASKS_MAX, ASKS_MAX};
 pub use crowd::{CALLERS_MAX, CUSTOMER_CALLERS_MAX};
 
 use crate::account::AccountId;
-use crate::command::LINES_MAX;
+use crate::command::{Command, LINES_MAX};
 use crate::ids::{Boot, ContactNo, Epoch, NodeId, Revision, SessionId, Slot};
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::message::{
@@ -37,6 +40,7 @@ use crate::message::{
 use crate::share::{Bound, CONFIRMATION_TTL_MS};
 use crate::time::{Mono, Received, Sent};
 use agenda::Agenda;
+use attendance::Roll;
 use contacts::Contacts;
 use crowd::Crowd;
 use division::{Division, Look};
@@ -103,6 +107,7 @@ impl Counts {
 pub struct Divider {
     me: (NodeId, Boot),
     contacts: Contacts,
+    roll: Roll,
     slots: BTreeMap<Slot, Tenure>,
     crowd: Crowd,
     agenda: Agenda,
@@ -119,6 +124,7 @@ impl Divider {
         Self {
             me: (node, boot),
             contacts: Contacts::default(),
+            roll: Roll::default(),
             slots: BTreeMap::new(),
             crowd: Crowd::default(),
             agenda: Agenda::default(),
@@ -162,12 +168,17 @@ impl Divider {
         if view.ledger.edge_boot(boot) == EdgeBoot::Fenced {
             return None;
         }
+        let mut is_present = view.ledger.absence(boot).is_none();
+        if !is_present {
+            self.roll.note_back(boot);
+            is_present = crate::planted::absent_edge_stays_in_contact();
+        }
         Some(Standing {
             boot,
             sent_mark,
             contact: self.contacts.hear(received, boot),
             received_mark: received.0.0,
-            confirmed: view.holds(received.0),
+            confirmed: view.holds(received.0) && is_present,
             routes_index: view.ledger.routes_index(),
         })
     }
@@ -213,6 +224,8 @@ impl Divider {
     pub fn handle_timeout(&mut self, now: Mono, view: &View<'_>) {
         self.handle_applied(now, view);
         self.end_contacts(now, view);
+        let misses = !self.slots.is_empty() && view.holds(now);
+        self.roll.call(now, view.ledger, &self.contacts, misses);
         for _ in 0..LOOKS_MAX {
             let Some(account) = self.agenda.due(now) else {
                 break;
@@ -230,6 +243,11 @@ impl Divider {
     /// What an edge is to be told.
     pub fn poll(&mut self) -> Option<Shares> {
         self.outbox.pop()
+    }
+
+    /// What is to be proposed to the ledger. Nothing is lost with one that fails, and its reply says nothing.
+    pub fn poll_command(&mut self) -> Option<Command> {
+        self.roll.pop().map(Command::Attendance)
     }
 
     fn handle_part(

@@ -1,7 +1,7 @@
 //! [`Tenure`]: one epoch of a slot at its issuer, as far as rates and permits go.
 //!
-//! It begins closed: edges still use what former issuers gave them, and rejoin. It opens when every session that was open
-//! has shown all it holds, or when all of that is void by time. Until then shares are adopted and nothing is given;
+//! It begins closed: edges still use what former issuers gave them, and rejoin. It opens when every session that was open,
+//! and whose edge is not gone, has shown all it holds, or when all of that is void by time. Until then shares are adopted and nothing is given;
 //! afterwards nothing is adopted. What an ended contact held is given to nobody before that time has passed, also where
 //! the epoch opened earlier: its edge may still use it under the former contact.
 
@@ -11,10 +11,34 @@ use crate::ids::{Epoch, Rev, SessionId};
 use crate::ledger::Ledger;
 use crate::share::{CONFIRMATION_TTL_MS, CONTACT_TTL_MS, outlast};
 use crate::time::Mono;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// With more sessions open than this, an epoch opens by time alone.
-pub(super) const AWAITED_MAX: usize = 1024;
+/// With more sessions to wait for than this, an epoch opens by time alone. No node takes so many connections.
+pub(super) const AWAITED_MAX: usize = 8192;
+
+/// How long after a node has applied an entry nothing lives that was given without knowing of it: another node's last
+/// confirmation held so long, and a share so long after that.
+pub(super) fn outlived_ms() -> u64 {
+    if crate::planted::barrier_without_the_confirmation() {
+        return outlast(CONTACT_TTL_MS);
+    }
+    let held_ms = CONFIRMATION_TTL_MS.saturating_add(CONTACT_TTL_MS);
+    if crate::planted::barrier_without_drift() {
+        return held_ms;
+    }
+    outlast(held_ms)
+}
+
+/// The sessions that an epoch waits for.
+struct Awaited {
+    /// In order; the same for all slots that came together.
+    sessions: Arc<[SessionId]>,
+    /// For each, whether it has shown all that it holds.
+    rejoined: Vec<bool>,
+    /// So many of the first are not waited for any more.
+    done: usize,
+}
 
 /// See the module's text.
 pub(super) struct Tenure {
@@ -23,15 +47,20 @@ pub(super) struct Tenure {
     since: Mono,
     /// When it opened.
     pub(super) opened: Option<Mono>,
-    /// Sessions that have not shown all they hold; `None` where they are too many.
-    awaited: Option<BTreeSet<SessionId>>,
+    /// `None` where it opens by time alone.
+    awaited: Option<Awaited>,
     pub(super) accounts: BTreeMap<AccountId, Division>,
     /// The last number drawn for a share.
     pub(super) last_rev: Rev,
 }
 
 impl Tenure {
-    pub(super) fn new(epoch: Epoch, now: Mono, awaited: Option<BTreeSet<SessionId>>) -> Self {
+    pub(super) fn new(epoch: Epoch, now: Mono, awaited: Option<Arc<[SessionId]>>) -> Self {
+        let awaited = awaited.map(|sessions| Awaited {
+            rejoined: vec![false; sessions.len()],
+            sessions,
+            done: 0,
+        });
         Self {
             epoch,
             since: now,
@@ -42,20 +71,12 @@ impl Tenure {
         }
     }
 
-    /// From when on nothing lives that a former issuer gave: its last confirmation held so long after it lost the slot,
-    /// and a share so long after that.
+    /// From when on nothing lives that a former issuer gave.
     pub(super) fn clear_at(&self) -> Mono {
         if crate::planted::no_barrier() {
             return self.since;
         }
-        if crate::planted::barrier_without_the_confirmation() {
-            return self.since.plus_ms(outlast(CONTACT_TTL_MS));
-        }
-        let held_ms = CONFIRMATION_TTL_MS.saturating_add(CONTACT_TTL_MS);
-        if crate::planted::barrier_without_drift() {
-            return self.since.plus_ms(held_ms);
-        }
-        self.since.plus_ms(outlast(held_ms))
+        self.since.plus_ms(outlived_ms())
     }
 
     /// Whether what ended contacts held may be given to others.
@@ -76,8 +97,10 @@ impl Tenure {
 
     /// A session has shown all that it holds of former epochs.
     pub(super) fn note_rejoined(&mut self, session: SessionId) {
-        if let Some(awaited) = &mut self.awaited {
-            awaited.remove(&session);
+        if let Some(awaited) = &mut self.awaited
+            && let Ok(at) = awaited.sessions.binary_search(&session)
+        {
+            awaited.rejoined[at] = true;
         }
     }
 
@@ -91,13 +114,20 @@ impl Tenure {
         if self.opened.is_some() {
             return false;
         }
-        let is_open = |id: &SessionId| ledger.session(*id).is_some_and(|session| !session.closed);
+        // Whoever ended its session holds nothing, nor who is gone.
+        let may_hold = |id: &SessionId| {
+            let session = ledger.session(*id);
+            session.is_some_and(|session| !session.closed && !ledger.is_gone(session.boot))
+        };
         let all_rejoined = self.awaited.as_mut().is_some_and(|awaited| {
-            // Whoever ended its session holds nothing.
-            while awaited.first().is_some_and(|first| !is_open(first)) {
-                awaited.pop_first();
-            }
-            awaited.is_empty()
+            let rest = awaited
+                .sessions
+                .iter()
+                .zip(&awaited.rejoined)
+                .skip(awaited.done);
+            let done = rest.take_while(|(id, rejoined)| **rejoined || !may_hold(id));
+            awaited.done = awaited.done.saturating_add(done.count());
+            awaited.done == awaited.sessions.len()
         });
         if !all_rejoined && now < self.clear_at() {
             return false;

@@ -168,15 +168,16 @@ impl Issuer {
         }
     }
 
-    /// Ends the wait of a new node once every open session is connected, or had its time. Only for the owner of a slot:
+    /// Ends the wait of a new node once every edge is connected that is not gone, or had its time. Only for the owner of a slot:
     /// the replica that told it so knows everybody who can hold units of before.
     fn stop_awaiting_edges(&mut self, now: Mono, ledger: &Ledger) {
         let connected = &self.connected;
         self.listens_since.take_if(|since| {
-            let open = ledger.sizes().sessions_open;
-            let is_live = |boot: &&Boot| matches!(ledger.edge_boot(**boot), EdgeBoot::Live(_));
+            let sizes = ledger.sizes();
+            let present = sizes.sessions_open.saturating_sub(sizes.sessions_absent);
+            let is_connected = |(boot, _)| connected.contains(&boot);
             now.since_ms(*since) >= CONNECTING_MS
-                || (connected.len() >= open && connected.iter().filter(is_live).count() == open)
+                || (connected.len() >= present && ledger.edges_expected().all(is_connected))
         });
     }
 

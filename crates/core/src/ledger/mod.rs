@@ -1,7 +1,7 @@
 //! The replicated book of quota accounts: what every node computes from the log.
 //!
 //! `apply` is total: a refusal is a reply, nothing here fails, reads a clock, does I/O or asks who leads.
-//! Parts: [`accounts`] (positions and what is out), [`sessions`] (boots and reports), [`windows`] (accounts
+//! Parts: [`accounts`] (positions and what is out), [`sessions`] (boots and reports), [`absence`] (edges that are missed), [`windows`] (accounts
 //! that end), [`crowd`] (how many users have one), [`usage`] (what is billed) and [`period`] (when), [`slots`] (who issues what), [`pepper`] (what secrets are stored under), [`crate::catalog`] (limits), [`records`] (what is kept on disk).
 //!
 //! **Invariant I1** (promise P1), kept in [`accounts`], guarded by `tests/ledger.rs`, `tests/protocol` and the simulator:
@@ -18,6 +18,7 @@
     )
 )]
 
+pub mod absence;
 pub mod accounts;
 pub mod crowd;
 mod pepper;
@@ -116,6 +117,8 @@ pub struct Sizes {
     pub accounts: usize,
     /// Sessions that are open.
     pub sessions_open: usize,
+    /// Those of them whose edge is [absent](absence).
+    pub sessions_absent: usize,
     /// Sessions, open or closed.
     pub sessions_known: usize,
 }
@@ -223,6 +226,10 @@ impl Ledger {
             }
             Command::Admin(c) => Reply::Admin(Box::new(admin::apply(self, c))),
             Command::NamePepper(c) => Reply::NamePepper(self.name_pepper(*c)),
+            Command::Attendance(c) => {
+                self.note_attendance(c);
+                Reply::Noted
+            }
         }
     }
 
@@ -273,6 +280,7 @@ impl Ledger {
         Sizes {
             accounts: self.accounts.len(),
             sessions_open: self.sessions.open(),
+            sessions_absent: self.sessions.absent.len(),
             sessions_known: self.sessions.len(),
         }
     }

@@ -5,6 +5,7 @@
 //! Enum variants are only ever appended: their order is on disks.
 
 use super::Ledger;
+use super::absence::Absence;
 use super::accounts::Row;
 use super::sessions::Session;
 use super::slots::{NodeEntry, SlotEntry};
@@ -26,6 +27,7 @@ pub(crate) const KIND_USAGE: u8 = 6;
 pub(crate) const KIND_SUSPENSE: u8 = 7;
 pub(crate) const KIND_PEPPER: u8 = 8;
 pub(crate) const KIND_DRAINED: u8 = 9;
+pub(crate) const KIND_ABSENCE: u8 = 10;
 /// First kind of the catalog's tables; the catalog numbers on from here.
 pub(crate) const KIND_CATALOG: u8 = 32;
 
@@ -139,6 +141,8 @@ pub enum RecordKey {
     Pepper,
     /// That a node is drained.
     Drained(NodeId),
+    /// That an edge is absent.
+    Absence(Boot),
 }
 
 /// A record.
@@ -164,6 +168,8 @@ pub enum Record {
     Pepper(PepperId),
     /// See [`RecordKey::Drained`].
     Drained,
+    /// See [`RecordKey::Absence`].
+    Absence(Absence),
 }
 
 /// Why records make no ledger.
@@ -222,6 +228,8 @@ impl Ledger {
         keys.extend(pepper.map(|()| RecordKey::Pepper));
         let drained = self.drained.take_dirty().into_iter();
         keys.extend(drained.map(RecordKey::Drained));
+        let absent = self.sessions.absent.take_dirty().into_iter();
+        keys.extend(absent.map(RecordKey::Absence));
         keys
     }
 
@@ -239,6 +247,7 @@ impl Ledger {
             RecordKey::Catalog(key) => self.catalog.record(key).map(Record::Catalog),
             RecordKey::Pepper => self.pepper().map(Record::Pepper),
             RecordKey::Drained(node) => self.is_drained(*node).then_some(Record::Drained),
+            RecordKey::Absence(boot) => self.absence(*boot).map(Record::Absence),
         }
     }
 
@@ -288,6 +297,12 @@ impl Ledger {
             self.drained()
                 .map(|node| (RecordKey::Drained(node), Record::Drained)),
         )
+        .chain(
+            self.sessions
+                .absent
+                .iter()
+                .map(|(k, v)| (RecordKey::Absence(*k), Record::Absence(*v))),
+        )
     }
 
     /// A ledger from all its records, in any order. Stops at a meta record of a later version: where that comes first,
@@ -327,6 +342,9 @@ impl Ledger {
                 }
                 (RecordKey::Pepper, Record::Pepper(v)) => ledger.pepper.put((), v),
                 (RecordKey::Drained(node), Record::Drained) => ledger.drained.put(node, ()),
+                (RecordKey::Absence(boot), Record::Absence(v)) => {
+                    ledger.sessions.absent.put(boot, v)
+                }
                 (key, _) => return Err(RestoreError::Kind(key)),
             }
         }

@@ -4,7 +4,8 @@
 //! [`Registry::put`], [`Registry::update`] or [`Registry::remove`], so none can be forgotten. Decides
 //! nothing: [`super::sessions`] does.
 
-use super::records::KIND_SESSION;
+use super::absence::Absence;
+use super::records::{KIND_ABSENCE, KIND_SESSION};
 use super::sessions::Session;
 use crate::account::Name;
 use crate::ids::{Boot, Nonce, SessionId};
@@ -23,6 +24,8 @@ pub(crate) struct Registry {
     /// Every session by its last command.
     seen: BTreeSet<(LedgerTime, SessionId)>,
     identities: BTreeMap<Name, OfIdentity>,
+    /// No index, but records of their own: some of `boots`.
+    pub(super) absent: Table<Boot, Absence>,
 }
 
 /// The sessions of one identity.
@@ -40,6 +43,7 @@ impl Registry {
             starts: BTreeSet::new(),
             seen: BTreeSet::new(),
             identities: BTreeMap::new(),
+            absent: Table::new(KIND_ABSENCE),
         }
     }
 
@@ -65,6 +69,9 @@ impl Registry {
             return;
         };
         let after = Standing::of(new);
+        if after.closed || after.boot != before.boot {
+            self.absent.remove(&before.boot);
+        }
         if before != after {
             self.leave(id, identity.clone(), before);
             self.stand(id, identity, after);
@@ -74,6 +81,7 @@ impl Registry {
     pub(crate) fn remove(&mut self, id: SessionId) {
         if let Some(old) = self.sessions.remove(&id) {
             let standing = Standing::of(&old);
+            self.absent.remove(&old.boot);
             self.leave(id, old.identity, standing);
         }
     }
@@ -121,6 +129,11 @@ impl Registry {
         self.boots.get(&boot).copied()
     }
 
+    /// The latest boot of each open session, in order.
+    pub(crate) fn boots(&self) -> impl Iterator<Item = (Boot, SessionId)> {
+        self.boots.iter().map(|(boot, id)| (*boot, *id))
+    }
+
     /// How many sessions an identity has, open or closed.
     pub(crate) fn count_of(&self, identity: &Name) -> usize {
         self.identities.get(identity).map_or(0, |of| of.all)
@@ -153,7 +166,7 @@ impl Registry {
     }
 
     pub(crate) fn digest(&self) -> u128 {
-        self.sessions.digest()
+        self.sessions.digest().wrapping_add(self.absent.digest())
     }
 
     pub(crate) fn take_dirty(&mut self) -> BTreeSet<SessionId> {

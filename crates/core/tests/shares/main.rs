@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::print_stdout, reason = "traces and figures are asked for")]
 
+mod absent;
 mod cell;
 mod clock;
 mod crowd;

@@ -51,6 +51,8 @@ pub(crate) struct Node {
     pub(crate) is_stuck: bool,
     /// What it says of who issues is lost.
     pub(crate) hides_routes: bool,
+    /// What it proposes is lost.
+    pub(crate) loses_commands: bool,
     pub(crate) paused_until: Time,
     pub(crate) clock: Clock,
     pub(crate) divider: Divider,
@@ -75,6 +77,7 @@ impl World {
             is_cut: false,
             is_stuck: false,
             hides_routes: false,
+            loses_commands: false,
             paused_until: 0,
             clock: Clock::new(chance),
             divider: Divider::new(id, boot),
@@ -265,6 +268,9 @@ impl World {
                 let life = this.life;
                 self.schedule(at, Event::Node(node, life, NodeWake::Due));
             }
+        }
+        while let Some(command) = self.nodes[node].divider.poll_command() {
+            self.propose(node, &command);
         }
         for shares in told {
             for part in &shares.slots {

@@ -4,8 +4,8 @@
 //! `cargo test -p tollgate-core --features planted --test shares planted -- --nocapture` prints by which check, and after
 //! how many seeds.
 
-use crate::directed;
 use crate::trouble::{self, Broken};
+use crate::{absent, directed};
 use tollgate_core::planted;
 
 /// Ranges of seeds that each fault is hunted in …
@@ -28,6 +28,8 @@ fn run_of(fault: &str) -> (&'static str, fn(u64) -> Broken) {
         "keepalive_extends_a_lost_slot" => ("untold", directed::untold),
         "waits_without_drift" => ("fast issuer", directed::fast_issuer),
         "barrier_without_drift" => ("fast next issuer", directed::fast_next_issuer),
+        "absent_edge_gone_at_once" => ("missed", absent::missed),
+        "absent_edge_stays_in_contact" => ("never back", absent::never_back),
         _ => ("random", trouble::run),
     }
 }

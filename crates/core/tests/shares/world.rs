@@ -54,6 +54,8 @@ impl Fates {
 pub(crate) enum Event {
     /// A node follows the log up to an entry.
     Log(usize, usize),
+    /// What a node proposed reaches the leader.
+    Proposal(Command),
     /// A question for a confirmation reaches the leader.
     Leader(usize, u32, Sent),
     Node(usize, u32, NodeWake),
@@ -199,12 +201,21 @@ impl World {
 
     /// The slot goes to a node; nobody is told but the log.
     pub(crate) fn assign(&mut self, node: usize) {
+        self.observer.takeover(self.now);
+        self.give(node, slot());
+    }
+
+    /// Makes a node the issuer of something that nobody asks for.
+    pub(crate) fn give_another_slot(&mut self, node: usize) {
+        self.give(node, Slot::all().find(|other| *other != slot()).unwrap());
+    }
+
+    fn give(&mut self, node: usize, slot: Slot) {
         let assign = Assign {
-            slots: vec![(slot(), self.ledger.route(slot()).epoch)],
+            slots: vec![(slot, self.ledger.route(slot).epoch)],
             node: self.nodes[node].id,
             boot: self.nodes[node].boot,
         };
-        self.observer.takeover(self.now);
         self.commit(Command::Assign(assign));
     }
 
@@ -242,6 +253,10 @@ impl World {
             *last = at.max(*last);
             return vec![*last];
         }
+        self.troubled_fate()
+    }
+
+    fn troubled_fate(&mut self) -> Vec<Time> {
         let fates = self.setup.fates;
         let mut times = Vec::new();
         if !self.net.percent(fates.lost) {
@@ -259,6 +274,19 @@ impl World {
             *time = self.now + delay;
         }
         times
+    }
+
+    /// A command fares like any message, and is lost with a node that is cut off from the leader.
+    pub(crate) fn propose(&mut self, node: usize, command: &Command) {
+        let is_lost = self.nodes[node].is_cut || self.nodes[node].loses_commands;
+        let times = match (is_lost, self.troubled()) {
+            (true, _) => Vec::new(),
+            (false, true) => self.troubled_fate(),
+            (false, false) => vec![self.now + self.net.between(MS / 5, 3 * MS)],
+        };
+        for at in times {
+            self.schedule(at, Event::Proposal(command.clone()));
+        }
     }
 
     pub(crate) fn send_up(&mut self, edge: usize, node: usize, message: &Up) {
@@ -296,7 +324,7 @@ impl World {
                 self.nodes[*node].paused_until
             }
             Event::Edge(edge, ..) | Event::Down(edge, ..) => self.edges[*edge].paused_until,
-            Event::Leader(..) | Event::Trouble => 0,
+            Event::Proposal(_) | Event::Leader(..) | Event::Trouble => 0,
         };
         if paused > self.now {
             self.schedule(paused, event);
@@ -316,6 +344,7 @@ impl World {
         }
         match event {
             Event::Log(node, index) => self.follow_log(node, index),
+            Event::Proposal(command) => drop(self.commit(command)),
             Event::Leader(node, life, sent) => self.confirm(node, life, sent),
             Event::Node(node, life, wake) => self.wake_node(node, life, wake),
             Event::Up(node, edge, message) => self.take_up(node, edge, message),

@@ -647,6 +647,9 @@ impl State {
                 let boot = shares.boot;
                 self.nodes[&id].send(boot, Class::Lease, NodeMessage::Shares(shares));
             }
+            while let Some(command) = self.nodes.get_mut(&id).unwrap().divider.poll_command() {
+                self.apply(command);
+            }
         }
     }
 

@@ -106,6 +106,11 @@ fn ledger(page: &mut Page, view: &View) {
         sizes.sessions_known as u64,
     );
     page.gauge(
+        "tollgate_ledger_sessions_absent",
+        "Open sessions whose edge is silent: killed or cut off.",
+        sizes.sessions_absent as u64,
+    );
+    page.gauge(
         "tollgate_suspense_units",
         "Units in suspense: reported under names the catalog does not know.",
         ledger.suspense_units(),

@@ -53,6 +53,7 @@ pub(super) async fn status(State(view): State<Arc<View>>) -> Json<Value> {
         "routes_index": ledger.routes_index(),
         "sessions": {
             "open": sizes.sessions_open,
+            "absent": sizes.sessions_absent,
             "known": sizes.sessions_known,
         },
         "edges_connected": load(&issuer.connected),

@@ -239,10 +239,11 @@ fn people(nodes: &[Value]) -> String {
         ""
     };
     out.push_str(&format!(
-        "\n\ncluster {}{majority}: {} accounts, {} open sessions, {} slots without an issuer, {} units in suspense",
+        "\n\ncluster {}{majority}: {} accounts, {} open sessions ({} absent), {} slots without an issuer, {} units in suspense",
         text(first, "cluster"),
         text(first, "accounts"),
         first["sessions"]["open"],
+        first["sessions"]["absent"],
         text(first, "unowned"),
         text(first, "suspense_units"),
     ));

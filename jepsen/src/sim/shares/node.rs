@@ -2,9 +2,10 @@
 
 use super::super::network::Actor;
 use super::super::situations::Situation;
-use super::super::wire::Wire;
+use super::super::wire::{Asker, Wire};
 use super::super::world::{Event, World};
 use tollgate_core::account::AccountId;
+use tollgate_core::command::Command;
 use tollgate_core::divider::{Divider, View};
 use tollgate_core::ids::Boot;
 use tollgate_core::message::{Shares, SharesOutcome};
@@ -40,6 +41,7 @@ impl World {
         while let Some(shares) = divider.poll() {
             told.push(shares);
         }
+        let commands: Vec<_> = std::iter::from_fn(|| divider.poll_command()).collect();
         let counts = divider.counts();
         if let Some(due) = divider.next_due() {
             let at = now + node.ms_until(now, due).max(1);
@@ -69,6 +71,18 @@ impl World {
         }
         for shares in told {
             self.tell_shares(number, shares);
+        }
+        for command in commands {
+            match &command {
+                Command::Attendance(told) if !told.back.is_empty() => {
+                    self.reach(Situation::EdgeBack)
+                }
+                Command::Attendance(told) if !told.gone.is_empty() => {
+                    self.reach(Situation::EdgeGone)
+                }
+                _ => {}
+            }
+            self.propose(number, Asker::Nobody, command);
         }
     }
 
