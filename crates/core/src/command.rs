@@ -47,6 +47,32 @@ pub enum Command {
     NamePepper(PepperId),
     /// A node says which edges it misses, and which are back.
     Attendance(Attendance),
+    /// An issuer has lost slots, and tells the next ones what its buckets of rates had.
+    HandOver(Vec<Buckets>),
+}
+
+/// What was in an issuer's own buckets of one slot when it learned that its epoch is over.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Buckets {
+    /// The slot.
+    pub slot: Slot,
+    /// The epoch that is over; only the next one may use this.
+    pub epoch: Epoch,
+    /// Buckets that no line names are full, or have been filling for so long at least, in ms by any clock.
+    pub filled_ms: u64,
+    /// The rates that were in use.
+    pub lines: Vec<BucketLine>,
+}
+
+/// One rate of [`Buckets`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketLine {
+    /// The account.
+    pub account: AccountId,
+    /// What its bucket had, beside the shares of edges, as [`crate::rate::Bucket::parts`] counts.
+    pub parts: u64,
+    /// For how long it must not be forgotten, in ms: until the bucket of a former limit would be full.
+    pub kept_ms: u64,
 }
 
 /// See [`Command::Attendance`]; at most [`LINES_MAX`] boots in each list. [`crate::ledger::absence`] says why none of it does

@@ -138,6 +138,12 @@ faults! {
     waits_without_drift,
     /// A new epoch opens when the edges have rejoined that are connected.
     rejoin_counts_only_connected_edges,
+    /// A new issuer takes the buckets that any former one left, whoever came in between.
+    buckets_of_any_epoch_inherited,
+    /// A new issuer takes all buckets that were handed over for full.
+    buckets_inherited_full,
+    /// Buckets that come after their epoch has opened are added to what has come meanwhile.
+    late_buckets_inherited_whole,
     /// No epoch waits for an edge from the moment that a node has missed it.
     absent_edge_gone_at_once,
     /// Nodes go on extending the contact of an edge that is absent.

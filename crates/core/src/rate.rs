@@ -206,11 +206,19 @@ impl Bucket {
 
     /// Puts units in that another bucket paid for; what does not fit is lost.
     pub fn put(&mut self, now: Mono, units: Units) {
+        self.put_parts(now, units.saturating_mul(MS_PER_HOUR));
+    }
+
+    /// What is in it, in parts of a unit: one unit an hour brings one in a millisecond.
+    pub fn parts(&mut self, now: Mono) -> u64 {
         self.advance(now);
-        self.level = self
-            .level
-            .saturating_add(units.saturating_mul(MS_PER_HOUR))
-            .min(self.level_max());
+        self.level
+    }
+
+    /// As [`Bucket::put`], of such parts.
+    pub fn put_parts(&mut self, now: Mono, parts: u64) {
+        self.advance(now);
+        self.level = self.level.saturating_add(parts).min(self.level_max());
     }
 
     /// Gives it another refill and cap. What lies above a lower cap is lost; a higher one brings nothing along.

@@ -119,6 +119,8 @@ pub struct IssuerCounts {
     pub used_up: AtomicU64,
     /// Times that the shares of a rate were recalled.
     pub recalled: AtomicU64,
+    /// Epochs that began with the buckets of the one before, or as a slot's first.
+    pub inherited: AtomicU64,
     /// Rates that are divided now.
     pub divided: AtomicU64,
     /// Lease requests taken.
@@ -497,11 +499,13 @@ impl Issuing {
             refused,
             used_up,
             recalled,
+            inherited,
             ..
         } = self.divider.counts();
         self.counts.shares.store(shares, Ordering::Relaxed);
         self.counts.used_up.store(used_up, Ordering::Relaxed);
         self.counts.recalled.store(recalled, Ordering::Relaxed);
+        self.counts.inherited.store(inherited, Ordering::Relaxed);
         self.counts.served.store(served, Ordering::Relaxed);
         self.counts.refused.store(refused, Ordering::Relaxed);
     }

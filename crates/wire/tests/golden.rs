@@ -19,9 +19,9 @@ use tollgate_core::catalog::{
     SecretMac,
 };
 use tollgate_core::command::{
-    Assign, AssignReply, Attendance, CloseSession, Command, Entry, LineOutcome, NamePepperReply,
-    OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Position, PositionLine,
-    PositionOutcome, PositionReply, Reply, Report, ReportReply, SpentLine, UsageLine,
+    Assign, AssignReply, Attendance, BucketLine, Buckets, CloseSession, Command, Entry,
+    LineOutcome, NamePepperReply, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Position,
+    PositionLine, PositionOutcome, PositionReply, Reply, Report, ReportReply, SpentLine, UsageLine,
 };
 use tollgate_core::ids::{
     AskNo, Boot, ContactNo, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Rev, Revision, Seq,
@@ -498,6 +498,16 @@ fn commands() -> Vec<Command> {
             gone: vec![(Boot(302), 70_000)],
             back: vec![Boot(303)],
         }),
+        Command::HandOver(vec![Buckets {
+            slot: slot(),
+            epoch: Epoch(7),
+            filled_ms: 60_000,
+            lines: vec![BucketLine {
+                account: account(),
+                parts: 3_600_001,
+                kept_ms: 251,
+            }],
+        }]),
     ]
 }
 

@@ -154,7 +154,7 @@ impl Naive {
                     Some(Reply::Tick(self.time))
                 }
                 // No node of the simulator has a pepper.
-                Command::NamePepper(_) | Command::Attendance(_) => None,
+                Command::NamePepper(_) | Command::Attendance(_) | Command::HandOver(_) => None,
                 Command::Admin(c) => {
                     self.administer(c);
                     None

@@ -35,6 +35,7 @@ situations! {
     ShareAdopted: "an issuer adopts a share of the one before",
     RejoinAfterLateRoute: "an edge hears of a takeover from the issuer that was deposed",
     ContactLost: "an issuer gives to others what an edge held that it lost touch with",
+    BucketsHandedOver: "an issuer that was deposed tells the next one what its buckets had",
     EdgeGone: "an edge has been absent for so long that no epoch waits for it",
     EdgeBack: "an edge that was absent is heard again",
     RequestOutlivesContact: "a request goes on after what allowed it has ended",

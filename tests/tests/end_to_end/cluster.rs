@@ -195,6 +195,11 @@ impl Cluster {
         drop(self.edge.take().unwrap());
     }
 
+    /// The next start of the edge opens another session.
+    pub(crate) fn lose_journal(&self) {
+        fs::remove_file(self.dir().join("data/edge-a.journal")).unwrap();
+    }
+
     pub(crate) fn stop_edge(&mut self) {
         self.edge.take().unwrap().stop();
     }

@@ -323,6 +323,59 @@ fn five_nodes_go_on_without_two() {
     cluster.stop_nodes();
 }
 
+/// One an hour: a bucket that began empty would refuse for that long.
+#[test]
+fn a_slow_rate_has_its_burst_once_through_planned_moves_beside_an_edge_that_was_killed() {
+    const PLAN: &str = r#"
+        [[plan]]
+        id = "slow"
+        limit = [{ name = "pace", meter = "requests", per = "user", rate = "1/h", burst = 1 }]
+        [[customer]]
+        id = "acme"
+        [[license]]
+        id = "acme-starter"
+        customer = "acme"
+        plan = "slow"
+    "#;
+    let mut cluster = Cluster::elsewhere();
+    cluster.start_nodes();
+    std::fs::write(cluster.dir().join("slow.toml"), PLAN).unwrap();
+    let apply = ["apply", "-f", "slow.toml", "--reason", "a test"];
+    cluster.admin(&apply).json(Exit::Ok);
+    let key = create_key(&cluster, "slow");
+    let credential = key["credential"].as_str().unwrap();
+    cluster.start_edge();
+    cluster.lose_edge();
+    cluster.lose_journal();
+    cluster.start_edge();
+    until("the killed edge to be missed", || {
+        let status = cluster.admin(&["status"]).json(Exit::Ok);
+        (status[0]["sessions"]["absent"] == 1).then_some(())
+    });
+    let allows = |user: usize| {
+        let body = format!(r#"{{"credential":"{credential}","user":"u{user}"}}"#);
+        ask(&cluster, "/v1/check", &body)["allowed"] == true
+    };
+    // An answer that comes too late takes its unit along: so each try is another user's.
+    let mut users = 0..;
+    let mut newcomer = || {
+        until("a new user's unit", || {
+            users.next().filter(|user| allows(*user))
+        })
+    };
+    let first = newcomer();
+    for node in ["1", "2", "3"] {
+        for verb in ["drain", "resume"] {
+            let words = ["node", verb, node, "--reason", "a test"];
+            until("a leader to take it", || {
+                (cluster.admin(&words).exit() == Exit::Ok).then_some(())
+            });
+            newcomer();
+            assert!(!allows(first), "a second burst after {verb} {node}");
+        }
+    }
+}
+
 #[test]
 fn a_node_without_its_cluster_lives_and_is_not_ready() {
     let mut cluster = Cluster::elsewhere();

@@ -74,13 +74,22 @@ impl Asks {
         None
     }
 
-    /// Refuses all, until the issuer may give again.
-    pub(super) fn refuse(&mut self, retry_ms: u64) -> Vec<(Boot, AskAnswer)> {
-        let answer = |waiting: Waiting| (waiting.boot, waiting.refused(retry_ms));
-        std::mem::take(&mut self.waiting)
-            .into_iter()
-            .map(answer)
-            .collect()
+    /// Refuses all, until the issuer may give again; where that `is_soon`, only those whose time is over. Answers when the
+    /// next one's is.
+    pub(super) fn refuse(
+        &mut self,
+        (now, is_soon): (Mono, bool),
+        retry_ms: u64,
+    ) -> (Vec<(Boot, AskAnswer)>, Option<Mono>) {
+        let refused = self
+            .waiting
+            .extract_if(.., |waiting| !is_soon || now >= waiting.until);
+        let answers = refused.map(|waiting| (waiting.boot, waiting.refused(retry_ms)));
+        let answers = answers.collect();
+        (
+            answers,
+            self.waiting.iter().map(|waiting| waiting.until).min(),
+        )
     }
 
     /// The edge of a check that the `whole` rate has room for, and that `own` cannot serve in time.

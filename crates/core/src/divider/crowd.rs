@@ -3,7 +3,7 @@
 //! Of customers and keys there are as many as the catalog has; of users and addresses as many as callers think of. Those
 //! that find no room get no shares: each of their checks is asked for at the limit's common account, which has one bucket
 //! for all of them. So memory has an end, and nobody's rate ever has none. Whoever finds room later begins with an empty
-//! bucket ([`Tenure::fills_since`](super::tenure::Tenure::fills_since)). A customer has room of its own: its flood leaves
+//! bucket ([`Tenure::new_division`](super::tenure::Tenure::new_division)). A customer has room of its own: its flood leaves
 //! that of others alone.
 //!
 //! Permits are in no bucket, since they come back when requests end: whoever finds no room for them is refused until

@@ -28,7 +28,7 @@ const BAND_PERCENT: u64 = 20;
 /// While less than so many percent of what is to be divided of a used-up rate are given, shares grow however little.
 const GIVEN_PERCENT: u64 = 99;
 
-/// For so long after a takeover nothing is recalled: that the bucket here is empty says nothing of the shares.
+/// For so long after its bucket began empty nothing is recalled: that says nothing of the shares.
 const UNRECALLED_MS: u64 = 1000;
 
 /// Nor for so long after a check has asked that is so cheap that all of its kind would be too many round trips.
@@ -40,6 +40,8 @@ pub(super) struct Look<'a> {
     pub(super) contacts: &'a Contacts,
     /// Whether the issuer may give: the epoch is open and its view confirmed.
     pub(super) gives: bool,
+    /// Whether it may do so in a moment, or have more to give.
+    pub(super) is_beginning: bool,
     /// Whether what ended contacts held may be given to others.
     pub(super) frees: bool,
     /// The last number drawn for a share.
@@ -65,8 +67,8 @@ pub(super) struct Division {
     rows: BTreeMap<Boot, Row>,
     asks: Asks,
     pub(super) mode: Mode,
-    /// When its bucket began empty.
-    opened_at: Mono,
+    /// See [`UNRECALLED_MS`].
+    empty_until: Mono,
     /// See [`CHEAP_MS`].
     cheap_until: Mono,
     beat: Beat,
@@ -93,7 +95,7 @@ impl Division {
             rows: BTreeMap::new(),
             asks: Asks::default(),
             mode: Mode::Shared,
-            opened_at: since.unwrap_or(now),
+            empty_until: since.unwrap_or(now).plus_ms(UNRECALLED_MS),
             cheap_until: Mono(0),
             beat: Beat::default(),
             divided_at: None,
@@ -109,9 +111,40 @@ impl Division {
     pub(super) fn open(&mut self, now: Mono) {
         self.is_news = true;
         self.beat.hurry(now);
-        self.opened_at = now;
+        self.empty_until = now.plus_ms(UNRECALLED_MS);
         self.own = Bucket::empty(now, Rate::ZERO, 0);
         self.settle(now);
+    }
+
+    /// Of a rate, the parts of a unit that are left here, and for how many ms it is to be [kept](Self::keep_until).
+    pub(super) fn bucket(&mut self, now: Mono) -> Option<(u64, u64)> {
+        let is_rate = matches!(self.bound, Bound::Rate { .. });
+        is_rate.then(|| (self.own.parts(now), self.full_at.since_ms(now)))
+    }
+
+    /// It is not forgotten before.
+    pub(super) fn keep_until(&mut self, at: Mono) {
+        self.full_at = self.full_at.max(at);
+    }
+
+    /// The parts of a unit that the whole rate has so many ms after it was empty.
+    pub(super) fn filled_in(&self, ms: u64) -> u64 {
+        let whole = self.bound.whole();
+        let mut bucket = Bucket::empty(Mono(0), Rate::ZERO, whole.cap);
+        bucket.put_parts(Mono(0), whole.refill.units_per_hour().saturating_mul(ms));
+        bucket.parts(Mono(0))
+    }
+
+    /// Adds parts that the issuer before has left, less what the whole rate brings in `late_ms`.
+    pub(super) fn inherit(&mut self, now: Mono, parts: u64, late_ms: u64) {
+        let came = self
+            .bound
+            .whole()
+            .refill
+            .units_per_hour()
+            .saturating_mul(late_ms);
+        self.own.put_parts(now, parts.saturating_sub(came));
+        self.empty_until = now;
     }
 
     /// The limit that is in force now; `None`: there is none any more.
@@ -127,7 +160,7 @@ impl Division {
             let before = self.bound.whole();
             let mut emptied = Bucket::empty(now, before.refill, before.cap);
             let fills_ms = emptied.ms_until(now, before.cap).unwrap_or(0);
-            self.full_at = self.full_at.max(now.plus_ms(fills_ms));
+            self.keep_until(now.plus_ms(fills_ms));
             self.bound = bound;
             if let Mode::Recalled(_) = self.mode {
                 self.mode = Mode::Shared;
@@ -253,10 +286,12 @@ impl Division {
                 seen.told.push((*boot, row.contact, told));
             }
         }
-        let mut next = None;
+        let next;
         if look.gives {
             self.recall(now, look.contacts);
-            if self.beat.take(now) {
+            // A share that grew now would take the room of units that are about to be handed over, and none of them along.
+            let is_early = look.is_beginning && matches!(self.bound, Bound::Rate { .. });
+            if !is_early && self.beat.take(now) {
                 if self
                     .divided_at
                     .is_none_or(|at| now.since_ms(at) >= DIVIDE_MS)
@@ -265,7 +300,8 @@ impl Division {
                 }
                 self.give(&mut look, &mut seen);
             }
-            let more_comes = self.mode.is_undivided() && self.rows.values().any(Row::holds);
+            let comes_back = self.mode.is_undivided() && self.rows.values().any(Row::holds);
+            let more_comes = comes_back || look.is_beginning;
             (seen.answers, next) = self.asks.serve(
                 (now, more_comes),
                 self.bound.whole(),
@@ -274,7 +310,7 @@ impl Division {
                 &mut self.served,
             );
         } else {
-            seen.answers = self.asks.refuse(DIVIDE_MS);
+            (seen.answers, next) = self.asks.refuse((now, look.is_beginning), DIVIDE_MS);
         }
         seen.due = self.next_look(now, next);
         seen
@@ -282,8 +318,7 @@ impl Division {
 
     /// Takes all shares back before a check is refused whose units may lie at another edge.
     fn recall(&mut self, now: Mono, contacts: &Contacts) {
-        let not_before = self.opened_at.plus_ms(UNRECALLED_MS).max(self.cheap_until);
-        if self.mode != Mode::Shared || now < not_before {
+        if self.mode != Mode::Shared || now < self.empty_until.max(self.cheap_until) {
             return;
         }
         let whole = self.bound.whole();

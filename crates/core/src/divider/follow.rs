@@ -23,7 +23,8 @@ impl Divider {
             if is_mine && known == Some(epoch) {
                 continue;
             }
-            if let Some(tenure) = self.slots.remove(&slot) {
+            if let Some(mut tenure) = self.slots.remove(&slot) {
+                self.leaving.push(now, ledger, slot, &mut tenure);
                 for (account, mut division) in tenure.accounts {
                     self.agenda.put(&account, &mut division, None);
                     self.crowd.leave(&account);
@@ -83,10 +84,17 @@ impl Divider {
         }
     }
 
-    /// Opens the epochs whose time has come.
-    pub(super) fn open_tenures(&mut self, now: Mono, ledger: &Ledger) {
-        for tenure in self.slots.values_mut() {
-            open(&mut self.agenda, now, ledger, tenure);
+    /// Opens the epochs whose time has come, and gives them the buckets that have come.
+    pub(super) fn open_tenures(&mut self, now: Mono, view: &View<'_>) {
+        let mut heirs = Vec::new();
+        for (slot, tenure) in &mut self.slots {
+            open(&mut self.agenda, now, view.ledger, tenure);
+            if tenure.opened.is_some() && tenure.legacy(view.ledger, *slot).is_some() {
+                heirs.push(*slot);
+            }
+        }
+        for slot in heirs {
+            self.inherit(now, view, slot);
         }
     }
 

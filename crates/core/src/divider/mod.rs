@@ -7,7 +7,8 @@
 //! * nothing is given without a confirmation of this node's view that still holds;
 //! * a share counts until its edge keeps to a smaller one, or its contact is over for good (`contacts`);
 //! * a new epoch gives nothing before it knows, or has outlived, what former ones gave (`tenure`);
-//! * it does not wait for an edge that has been absent for longer than any share lives (`attendance`).
+//! * it does not wait for an edge that has been absent for longer than any share lives (`attendance`);
+//! * its buckets begin empty, but for what the issuer before says that it has left (`handover`).
 //!
 //! `division` keeps the sum. Costs: an account that nobody asks for is forgotten a minute after the last word of an
 //! edge, and once its bucket is full; until then it is looked at when something moves (`beat`), and not else. Users and addresses
@@ -21,6 +22,7 @@ mod contacts;
 mod crowd;
 mod division;
 mod follow;
+mod handover;
 mod mode;
 mod outbox;
 mod row;
@@ -44,6 +46,7 @@ use attendance::Roll;
 use contacts::Contacts;
 use crowd::Crowd;
 use division::{Division, Look};
+use handover::Leaving;
 use mode::Mode;
 use outbox::Outbox;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,6 +93,8 @@ pub struct Counts {
     pub used_up: u64,
     /// Times that the shares of a rate were recalled.
     pub recalled: u64,
+    /// Epochs that began with the buckets of the one before, or as a slot's first.
+    pub inherited: u64,
 }
 
 impl Counts {
@@ -108,6 +113,7 @@ pub struct Divider {
     me: (NodeId, Boot),
     contacts: Contacts,
     roll: Roll,
+    leaving: Leaving,
     slots: BTreeMap<Slot, Tenure>,
     crowd: Crowd,
     agenda: Agenda,
@@ -125,6 +131,7 @@ impl Divider {
             me: (node, boot),
             contacts: Contacts::default(),
             roll: Roll::default(),
+            leaving: Leaving::default(),
             slots: BTreeMap::new(),
             crowd: Crowd::default(),
             agenda: Agenda::default(),
@@ -217,7 +224,7 @@ impl Divider {
     pub fn handle_applied(&mut self, now: Mono, view: &View<'_>) {
         self.follow_routes(now, view.ledger);
         self.follow_limits(now, view.ledger);
-        self.open_tenures(now, view.ledger);
+        self.open_tenures(now, view);
     }
 
     /// Time went on. To be called at [`Divider::next_due`], and every 50 to 100 ms besides.
@@ -245,9 +252,10 @@ impl Divider {
         self.outbox.pop()
     }
 
-    /// What is to be proposed to the ledger. Nothing is lost with one that fails, and its reply says nothing.
+    /// What is to be proposed to the ledger. No bound rests on one that fails, and its reply says nothing.
     pub fn poll_command(&mut self) -> Option<Command> {
-        self.roll.pop().map(Command::Attendance)
+        let attendance = || self.roll.pop().map(Command::Attendance);
+        self.leaving.pop().or_else(attendance)
     }
 
     fn handle_part(
@@ -296,6 +304,7 @@ impl Divider {
             {
                 tenure.note_rejoined(session);
                 follow::open(&mut self.agenda, now, view.ledger, tenure);
+                self.inherit(now, view, part.slot);
             }
         }
         for account in touched.into_iter().chain(&crowded) {
@@ -356,7 +365,7 @@ impl Divider {
             if !self.crowd.admit(account) {
                 return None;
             }
-            let division = Division::new(now, tenure.fills_since(account), bound);
+            let division = tenure.new_division(now, account, bound);
             tenure.accounts.insert(account.clone(), division);
         }
         tenure.accounts.get_mut(account)
@@ -372,7 +381,7 @@ impl Divider {
             tenure.opened.is_some() && view.holds(now),
             tenure.frees(now),
         );
-        let place = (slot, tenure.epoch);
+        let (place, is_beginning) = ((slot, tenure.epoch), tenure.is_beginning(now));
         let Some(division) = tenure.accounts.get_mut(account) else {
             return;
         };
@@ -382,6 +391,7 @@ impl Divider {
             now,
             contacts: &self.contacts,
             gives,
+            is_beginning,
             frees,
             last_rev: &mut tenure.last_rev,
         });

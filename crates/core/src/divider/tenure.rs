@@ -9,13 +9,16 @@ use super::division::Division;
 use crate::account::AccountId;
 use crate::ids::{Epoch, Rev, SessionId};
 use crate::ledger::Ledger;
-use crate::share::{CONFIRMATION_TTL_MS, CONTACT_TTL_MS, outlast};
+use crate::share::{Bound, CONFIRMATION_TTL_MS, CONTACT_TTL_MS, outlast};
 use crate::time::Mono;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// With more sessions to wait for than this, an epoch opens by time alone. No node takes so many connections.
 pub(super) const AWAITED_MAX: usize = 8192;
+
+/// How long a planned move may take from the assignment until the epoch is open and has its buckets. Mostly some ms.
+const BEGINNING_MS: u64 = 250;
 
 /// How long after a node has applied an entry nothing lives that was given without knowing of it: another node's last
 /// confirmation held so long, and a share so long after that.
@@ -47,6 +50,10 @@ pub(super) struct Tenure {
     since: Mono,
     /// When it opened.
     pub(super) opened: Option<Mono>,
+    /// Whether it has the buckets of the epoch before ([`super::handover`]).
+    pub(super) has_inherited: bool,
+    /// For how long those that nobody used had been filling when it opened, in ms.
+    pub(super) filled_ms: u64,
     /// `None` where it opens by time alone.
     awaited: Option<Awaited>,
     pub(super) accounts: BTreeMap<AccountId, Division>,
@@ -65,6 +72,8 @@ impl Tenure {
             epoch,
             since: now,
             opened: None,
+            has_inherited: false,
+            filled_ms: 0,
             awaited,
             accounts: BTreeMap::new(),
             last_rev: Rev(0),
@@ -84,15 +93,31 @@ impl Tenure {
         now >= self.clear_at() || crate::planted::adopted_share_freed_at_once()
     }
 
-    /// Since when the bucket of an account that is new here has been filling. A user's or an address's begins empty when
-    /// its limit's common account has last served one for lack of room: so it never has two bursts. Once that account is
-    /// forgotten its bucket was full, as is any that begins then.
-    pub(super) fn fills_since(&self, account: &AccountId) -> Option<Mono> {
-        if account.names_a_caller() {
-            let common = self.accounts.get(&account.common());
-            return self.opened.max(common.and_then(Division::crowded_at));
+    /// Whether it may be about to open, or its buckets about to come: checks wait for that, and shares of rates do not move.
+    pub(super) fn is_beginning(&self, now: Mono) -> bool {
+        !self.has_inherited && now.since_ms(self.since) < BEGINNING_MS
+    }
+
+    /// The division of an account that is new here. A user's or an address's bucket begins empty when its limit's common
+    /// account has last served one for lack of room: so it never has two bursts. Once that account is forgotten its bucket
+    /// was full, as is any that begins then.
+    pub(super) fn new_division(&self, now: Mono, account: &AccountId, bound: Bound) -> Division {
+        let crowded_at = self.crowded_at(account);
+        let mut division = Division::new(now, self.opened.max(crowded_at), bound);
+        if crowded_at.is_none() && self.filled_ms > 0 {
+            division.inherit(now, division.filled_in(self.filled_ms), 0);
         }
-        self.opened
+        division
+    }
+
+    /// Whether a user or an address may have been served from its limit's common account.
+    pub(super) fn was_crowded(&self, account: &AccountId) -> bool {
+        self.crowded_at(account).is_some()
+    }
+
+    fn crowded_at(&self, account: &AccountId) -> Option<Mono> {
+        let common = account.names_a_caller().then(|| account.common())?;
+        self.accounts.get(&common)?.crowded_at()
     }
 
     /// A session has shown all that it holds of former epochs.

@@ -21,6 +21,7 @@
 pub mod absence;
 pub mod accounts;
 pub mod crowd;
+mod handed_over;
 mod pepper;
 pub mod period;
 pub mod records;
@@ -41,6 +42,7 @@ use crate::table::Table;
 use crate::time::LedgerTime;
 use accounts::{LimitMemo, Row};
 use crowd::Crowd;
+use handed_over::HandedOver;
 use records::{Meta, SuspenseKey};
 use registry::Registry;
 use sessions::Session;
@@ -145,6 +147,7 @@ pub struct Ledger {
     pub(crate) catalog: Catalog,
     /// The sum of `suspense`.
     pub(crate) suspense_units: Units,
+    handed_over: HandedOver,
     alarms: Vec<Alarm>,
     audit: Vec<AuditEntry>,
 }
@@ -177,6 +180,7 @@ impl Ledger {
             suspense: Table::new(records::KIND_SUSPENSE),
             catalog: Catalog::new(incarnation),
             suspense_units: 0,
+            handed_over: HandedOver::default(),
             alarms: Vec::new(),
             audit: Vec::new(),
         }
@@ -222,12 +226,17 @@ impl Ledger {
                 self.retire_usage();
                 self.fold_usage();
                 self.close_windows();
+                self.forget_handed_over();
                 Reply::Tick(self.meta.time)
             }
             Command::Admin(c) => Reply::Admin(Box::new(admin::apply(self, c))),
             Command::NamePepper(c) => Reply::NamePepper(self.name_pepper(*c)),
             Command::Attendance(c) => {
                 self.note_attendance(c);
+                Reply::Noted
+            }
+            Command::HandOver(c) => {
+                self.hand_over(c);
                 Reply::Noted
             }
         }

@@ -77,7 +77,7 @@ fn no_takeover_waits_for_an_edge_that_died_25_seconds_ago() {
         world.assign(1);
         world.demand(2, 50 * 3600);
         world.run(world.now + SECOND);
-        assert!(has_share(&world, 2), "{seed}");
+        assert!(world.edges[2].tally.passed > 0, "{seed}");
         assert_eq!(world.observer.broken, None);
     }
 }

@@ -13,6 +13,7 @@ mod crowd;
 mod directed;
 mod edge;
 mod figures;
+mod handover;
 mod issuer;
 mod messages;
 mod node;

@@ -5,7 +5,7 @@
 //! how many seeds.
 
 use crate::trouble::{self, Broken};
-use crate::{absent, directed};
+use crate::{absent, directed, handover};
 use tollgate_core::planted;
 
 /// Ranges of seeds that each fault is hunted in …
@@ -30,6 +30,8 @@ fn run_of(fault: &str) -> (&'static str, fn(u64) -> Broken) {
         "barrier_without_drift" => ("fast next issuer", directed::fast_next_issuer),
         "absent_edge_gone_at_once" => ("missed", absent::missed),
         "absent_edge_stays_in_contact" => ("never back", absent::never_back),
+        "late_buckets_inherited_whole" => ("late", handover::late),
+        "buckets_of_any_epoch_inherited" => ("skipped", handover::skipped),
         _ => ("random", trouble::run),
     }
 }

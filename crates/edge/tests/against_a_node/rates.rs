@@ -74,7 +74,8 @@ async fn a_slow_rate_says_when_its_next_unit_comes() {
     };
     let key = world.state().add_customer("acme", &[each_minute]);
     let edge = world.edge("e").await;
-    // Its bucket fills since the node began. First by its issuer, then by what the edge remembers of that.
+    allow(&edge, &key, 1).await;
+    // First by its issuer, then by what the edge remembers of that.
     for _ in 0..2 {
         let refused = edge.check_or_wait(&CheckRequest::new(&key)).await;
         let retry_ms = refused.outcome.retry_after_ms;

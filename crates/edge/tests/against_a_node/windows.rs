@@ -40,10 +40,11 @@ async fn a_new_day_begins_for_a_caller_in_use_without_a_check_that_waits() {
     let edge = world.edge("e").await;
     let request = CheckRequest::new(&key);
     let mut admitted = 0;
-    // Until the edge knows how much is used.
+    // Until the edge knows how much is used, at the pace of what follows: who takes all that comes may end with an empty cell.
     while world.state().time().plus_ms(1000) < MIDNIGHT {
         assert!(edge.check_or_wait(&request).await.is_allowed());
         admitted += 1;
+        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
     }
     until("the day is over", || {
         let decision = edge.check(&request);

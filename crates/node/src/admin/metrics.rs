@@ -228,6 +228,11 @@ fn issuer(page: &mut Page, view: &View) {
         "Times that all shares of a rate were taken back, lest a check be refused: for a while its checks ask.",
         load(&counts.recalled),
     );
+    page.counter(
+        "tollgate_issuer_slots_inherited_total",
+        "Slots whose rates began here with what the issuer before had left, or full in a new cluster; after a crash they begin empty.",
+        load(&counts.inherited),
+    );
     page.gauge(
         "tollgate_issuer_divided_rates",
         "Rates that are divided over edges.",

@@ -80,6 +80,9 @@ impl World {
                 Command::Attendance(told) if !told.gone.is_empty() => {
                     self.reach(Situation::EdgeGone)
                 }
+                Command::HandOver(all) if all.iter().any(|buckets| !buckets.lines.is_empty()) => {
+                    self.reach(Situation::BucketsHandedOver);
+                }
                 _ => {}
             }
             self.propose(number, Asker::Nobody, command);

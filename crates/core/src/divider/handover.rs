@@ -1,0 +1,169 @@
+//! Buckets that go from an issuer that lives to the next one, so that a move of slots costs nobody its burst.
+//!
+//! An epoch begins with empty buckets, since the one before may have given everything away. An issuer that has applied the
+//! end of its epoch gives nothing more, for good, and says what it still had ([`Buckets`]). The next one adds that once,
+//! **less what the whole rate brought since it opened**: in that time both may have been filling, or the one true bucket
+//! been full. Nobody waits for it but checks that would be refused. After a crash none comes.
+//!
+//! docs/decisions/0019-buckets-are-handed-over.md has the argument. Next: [`super::division`].
+
+use super::division::Division;
+use super::tenure::Tenure;
+use super::{Divider, View};
+use crate::command::{BucketLine, Buckets, Command};
+use crate::ids::{Epoch, Slot};
+use crate::ledger::Ledger;
+use crate::share::most_by_another;
+use crate::time::{DRIFT_PART, Mono};
+use std::collections::{BTreeSet, VecDeque};
+
+/// Most bytes of one command, and so of one slot: some 400 rates. Where more are in use, the others begin empty.
+const COMMAND_BYTES_MAX: usize = 32 * 1024;
+/// What a slot takes beside its lines, and a line beside its account's name, at most.
+const NUMBERS_BYTES: usize = 32;
+
+/// Buckets of lost slots that the ledger has not been told, each with its bytes: at most one for each epoch that ended since
+/// the driver last looked.
+#[derive(Default)]
+pub(super) struct Leaving(VecDeque<(usize, Buckets)>);
+
+impl Leaving {
+    /// This node has applied the end of an epoch of its own.
+    pub(super) fn push(&mut self, now: Mono, ledger: &Ledger, slot: Slot, tenure: &mut Tenure) {
+        let (mut filled_ms, mut lines) = match (tenure.opened, tenure.legacy(ledger, slot)) {
+            (Some(opened), _) => tenure.buckets(now, opened),
+            // It has given nothing: what was left to it is the next one's.
+            (None, Some((filled_ms, lines))) => (filled_ms, lines.to_vec()),
+            (None, None) => return,
+        };
+        let mut bytes = NUMBERS_BYTES;
+        let fitting = lines.iter().take_while(|line| {
+            let more = line.account.as_str().len().saturating_add(NUMBERS_BYTES);
+            let sum = Some(bytes.saturating_add(more)).filter(|sum| *sum <= COMMAND_BYTES_MAX);
+            sum.inspect(|sum| bytes = *sum).is_some()
+        });
+        let fitting = fitting.count();
+        if fitting < lines.len() {
+            lines.truncate(fitting);
+            filled_ms = 0;
+        }
+        let epoch = tenure.epoch;
+        self.0.push_back((
+            bytes,
+            Buckets {
+                slot,
+                epoch,
+                filled_ms,
+                lines,
+            },
+        ));
+    }
+
+    /// As many slots as fit into a command.
+    pub(super) fn pop(&mut self) -> Option<Command> {
+        let (mut slots, mut room) = (Vec::new(), COMMAND_BYTES_MAX);
+        while let Some(rest) = self
+            .0
+            .front()
+            .and_then(|(bytes, _)| room.checked_sub(*bytes))
+        {
+            room = rest;
+            slots.extend(self.0.pop_front().map(|(_, buckets)| buckets));
+        }
+        (!slots.is_empty()).then_some(Command::HandOver(slots))
+    }
+}
+
+/// The least that any other clock shows when this one shows that `ms` have passed.
+fn least_by_another(ms: u64) -> u64 {
+    ms.saturating_sub(ms.div_ceil(DRIFT_PART)).saturating_sub(2)
+}
+
+impl Tenure {
+    /// [`Buckets::filled_ms`] and the lines, of an epoch that has opened.
+    fn buckets(&mut self, now: Mono, opened: Mono) -> (u64, Vec<BucketLine>) {
+        let crowded = self.accounts.values().filter_map(Division::crowded_at);
+        let filled_ms = match crowded.max() {
+            // Callers that were served from a common bucket have no line.
+            Some(at) => least_by_another(now.since_ms(at)),
+            None => least_by_another(now.since_ms(opened)).saturating_add(self.filled_ms),
+        };
+        let lines = self.accounts.iter_mut().filter_map(|(account, division)| {
+            let (parts, kept_ms) = division.bucket(now)?;
+            let account = account.clone();
+            Some(BucketLine {
+                account,
+                parts,
+                kept_ms,
+            })
+        });
+        (filled_ms, lines.collect())
+    }
+
+    /// The same of the epoch before, where they have come and are not taken in yet.
+    pub(super) fn legacy<'l>(
+        &self,
+        ledger: &'l Ledger,
+        slot: Slot,
+    ) -> Option<(u64, &'l [BucketLine])> {
+        if self.has_inherited {
+            return None;
+        }
+        match ledger.handed_over(slot, self.epoch) {
+            Some(_) if crate::planted::buckets_inherited_full() => Some((u64::MAX, &[])),
+            Some(buckets) => Some((buckets.filled_ms, &buckets.lines)),
+            // Before the first epoch nobody has given anything.
+            None => (self.epoch == Epoch(1)).then_some((u64::MAX, &[])),
+        }
+    }
+}
+
+impl Divider {
+    /// Takes in what the issuer before has left of a slot, once its epoch is open and that has come.
+    pub(super) fn inherit(&mut self, now: Mono, view: &View<'_>, slot: Slot) {
+        let Some(tenure) = self.slots.get_mut(&slot) else {
+            return;
+        };
+        let (Some(opened), Some((mut filled_ms, lines))) =
+            (tenure.opened, tenure.legacy(view.ledger, slot))
+        else {
+            return;
+        };
+        tenure.has_inherited = true;
+        let late_ms = match crate::planted::late_buckets_inherited_whole() {
+            true => 0,
+            false => most_by_another(now.since_ms(opened)),
+        };
+        for line in lines {
+            let is_here = line.account.slot() == slot;
+            if !is_here || self.division(now, view, &line.account).is_none() {
+                // It would pass for one that was not in use.
+                filled_ms = 0;
+            }
+        }
+        let Some(tenure) = self.slots.get_mut(&slot) else {
+            return;
+        };
+        let crowded = tenure
+            .accounts
+            .keys()
+            .filter(|account| tenure.was_crowded(account));
+        let mut served: BTreeSet<_> = crowded.cloned().collect();
+        for line in lines {
+            if let Some(division) = tenure.accounts.get_mut(&line.account) {
+                division.keep_until(now.plus_ms(most_by_another(line.kept_ms)));
+                if served.insert(line.account.clone()) {
+                    division.inherit(now, line.parts, late_ms);
+                }
+            }
+        }
+        for (account, division) in &mut tenure.accounts {
+            if !served.contains(account) {
+                division.inherit(now, division.filled_in(filled_ms), late_ms);
+            }
+            self.agenda.put(account, division, Some(now));
+        }
+        tenure.filled_ms = filled_ms.saturating_sub(late_ms);
+        self.counts.inherited = self.counts.inherited.saturating_add(1);
+    }
+}
