@@ -477,7 +477,7 @@ pub struct Standing {
 }
 
 /// What an edge tells an issuer of its rates and permits: what it wants, what it has taken in, what it holds from
-/// before. At most [`crate::command::LINES_MAX`] lines of all kinds, and one part per slot.
+/// before. At most [`crate::share::SHARE_LINES_MAX`] lines of all kinds, and one part per slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Demand {
     /// The edge's boot.

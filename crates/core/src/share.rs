@@ -26,6 +26,10 @@ pub const DIVIDE_MS: u64 = 250;
 /// together, so that their number does not show in that of messages.
 pub const BEAT_MS: u64 = 1000;
 
+/// Most lines of all kinds in one message about shares, either way: what chance moves on one beat among the 3,334 rates that an
+/// edge with 10,000 has of an issuer. With the longest names they take three quarters of a frame.
+pub const SHARE_LINES_MAX: usize = 1024;
+
 /// How long to wait by one clock until `ms` have passed by every other. Each of the two readings that this lies between
 /// may be a millisecond older than its moment.
 #[must_use]

@@ -33,13 +33,13 @@ pub use asks::{ACCOUNT_ASKS_MAX, ASKS_MAX};
 pub use crowd::{CALLERS_MAX, CUSTOMER_CALLERS_MAX};
 
 use crate::account::AccountId;
-use crate::command::{Command, LINES_MAX};
+use crate::command::Command;
 use crate::ids::{Boot, ContactNo, Epoch, NodeId, Revision, SessionId, Slot};
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::message::{
     AskAnswer, Demand, Rejoin, Rejoined, ShareLine, Shares, SharesOutcome, SlotDemand, Standing,
 };
-use crate::share::{Bound, CONFIRMATION_TTL_MS};
+use crate::share::{Bound, CONFIRMATION_TTL_MS, SHARE_LINES_MAX};
 use crate::time::{Mono, Received, Sent};
 use agenda::Agenda;
 use attendance::Roll;
@@ -200,7 +200,7 @@ impl Divider {
             // It says so again before this replica is much older.
             EdgeBoot::NotYet => return,
         };
-        let mut lines = LINES_MAX;
+        let mut lines = SHARE_LINES_MAX;
         for part in &demand.slots {
             let slot = part.slot;
             let route = view.ledger.route(slot);

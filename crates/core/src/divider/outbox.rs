@@ -1,8 +1,8 @@
 //! [`Outbox`]: what edges are to be told, gathered into few messages.
 
-use crate::command::LINES_MAX;
 use crate::ids::{Boot, ContactNo, Epoch, Slot};
 use crate::message::{ShareLines, Shares, SharesOutcome, SlotShares};
+use crate::share::SHARE_LINES_MAX;
 use std::collections::BTreeMap;
 
 /// See the module's text.
@@ -36,12 +36,12 @@ impl Outbox {
         self.refused.insert((boot, slot), outcome);
     }
 
-    /// The next message: all for one edge, at most [`LINES_MAX`] lines.
+    /// The next message: all for one edge, at most [`SHARE_LINES_MAX`] lines.
     pub(super) fn pop(&mut self) -> Option<Shares> {
         let first = self.lines.keys().next().map(|(boot, ..)| *boot);
         let boot = first.or(self.refused.keys().next().map(|(boot, _)| *boot))?;
         let mut slots = Vec::new();
-        let mut room = LINES_MAX;
+        let mut room = SHARE_LINES_MAX;
         while room > 0
             && let Some(mut entry) = self.lines.first_entry()
             && entry.key().0 == boot
@@ -63,7 +63,7 @@ impl Outbox {
             let outcome = SharesOutcome::Lines(part);
             slots.push(SlotShares { slot, outcome });
         }
-        while slots.len() < LINES_MAX
+        while slots.len() < SHARE_LINES_MAX
             && let Some(entry) = self.refused.first_entry()
             && entry.key().0 == boot
         {

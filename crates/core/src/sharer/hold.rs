@@ -6,9 +6,9 @@
 use super::row::Row;
 use super::{Cell, Deadline};
 use crate::account::AccountId;
-use crate::command::LINES_MAX;
 use crate::ids::{ContactNo, NodeId, Rev};
 use crate::message::{Rejoin, Route};
+use crate::share::SHARE_LINES_MAX;
 use crate::time::Mono;
 use std::collections::BTreeMap;
 
@@ -90,9 +90,9 @@ impl<C: Cell> Hold<C> {
             let share = row.to_show(now)?;
             Some((account.clone(), share))
         });
-        let mut held: Vec<_> = shown.take(LINES_MAX.saturating_add(1)).collect();
-        let complete = held.len() <= LINES_MAX;
-        held.truncate(LINES_MAX);
+        let mut held: Vec<_> = shown.take(SHARE_LINES_MAX.saturating_add(1)).collect();
+        let complete = held.len() <= SHARE_LINES_MAX;
+        held.truncate(SHARE_LINES_MAX);
         Rejoin { held, complete }
     }
 

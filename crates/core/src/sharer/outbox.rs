@@ -1,8 +1,8 @@
-//! [`Outbox`]: what issuers are to hear, gathered into few messages of at most [`LINES_MAX`] lines.
+//! [`Outbox`]: what issuers are to hear, gathered into few messages of at most [`SHARE_LINES_MAX`] lines.
 
-use crate::command::LINES_MAX;
 use crate::ids::{Boot, Epoch, NodeId, Slot};
 use crate::message::{Ask, Demand, DemandLine, Rejoin, SlotDemand};
+use crate::share::SHARE_LINES_MAX;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Outbox {
     fn part(&mut self, to: NodeId, (slot, epoch): (Slot, Epoch), lines: usize) -> &mut SlotDemand {
         let bundle = self.open.entry(to).or_default();
         let is_other = |part: &SlotDemand| part.epoch != epoch;
-        if bundle.lines.saturating_add(lines) > LINES_MAX
+        if bundle.lines.saturating_add(lines) > SHARE_LINES_MAX
             || bundle.slots.get(&slot).is_some_and(is_other)
         {
             self.full.push((to, std::mem::take(bundle)));

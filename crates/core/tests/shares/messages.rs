@@ -53,10 +53,12 @@ fn figures_of_messages_stay_flat_over_many_rates() {
 fn figures_of_messages_stay_flat_over_thousands_of_rates() {
     const ACCOUNTS: u32 = 3334;
     stay_flat(ACCOUNTS);
+    // A tenth of all accounts moves on each beat.
+    let (messages, used) = measure(ACCOUNTS, 30, &[50, 20, 5]);
+    assert!(messages <= 4.0 && used >= 92.0);
     println!("These miss 4 messages or 92 %, and are not judged (docs/decisions/0016):");
     for (rate, wants) in [
         (10, [20, 1, 1]),
-        (30, [50, 20, 5]),
         (100, [30, 10, 5]),
         (30, [12, 12, 12]),
         (10, [1, 1, 1]),

@@ -7,10 +7,10 @@ use crate::issuing::Input;
 use crate::outgoing::Waiting;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tollgate_core::command::LINES_MAX;
 use tollgate_core::ids::SLOTS;
 use tollgate_core::lessee::LEASE_LINES_MAX;
 use tollgate_core::message::{EdgeMessage, SlotDemand, SlotLease};
+use tollgate_core::share::SHARE_LINES_MAX;
 use tollgate_wire::quic::Framed;
 
 /// Most lines of one message, each slot's part counted as one more. The issuer judges a message as a whole, and holds the
@@ -18,7 +18,7 @@ use tollgate_wire::quic::Framed;
 const MESSAGE_LINES_MAX: usize = 2 * LEASE_LINES_MAX;
 
 // An edge names a slot in a `Lease` only with a line of it; in a `Demand` also when it holds nothing of it.
-const _: () = assert!(SLOTS as usize + LINES_MAX <= MESSAGE_LINES_MAX);
+const _: () = assert!(SLOTS as usize + SHARE_LINES_MAX <= MESSAGE_LINES_MAX);
 
 pub(super) async fn serve(
     contact: &Arc<Contact>,
