@@ -71,7 +71,7 @@ pub struct BucketLine {
     pub account: AccountId,
     /// What its bucket had, beside the shares of edges, as [`crate::rate::Bucket::parts`] counts.
     pub parts: u64,
-    /// For how long it must not be forgotten, in ms: until the bucket of a former limit would be full.
+    /// For how long it must not be forgotten, in ms: until its bucket would be full by this limit and all former ones.
     pub kept_ms: u64,
 }
 

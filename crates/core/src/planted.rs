@@ -148,6 +148,8 @@ faults! {
     absent_edge_gone_at_once,
     /// Nodes go on extending the contact of an edge that is absent.
     absent_edge_stays_in_contact,
+    /// Issuers go on serving checks of an edge that is absent from their own buckets.
+    absent_edge_served_when_it_asks,
     /// What an ended contact held is given to others under a confirmation that is older than the end.
     freed_without_a_new_confirmation,
     /// What an ended contact held is given to others although its edge may still use it under a former epoch.

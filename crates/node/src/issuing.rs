@@ -255,6 +255,8 @@ impl Issuing {
         if leaving {
             self.issuer.release(now, &ledger, Slot::all());
         }
+        // By the same replica: once no slot is noted the node may stop, and their buckets are to be on their way by then.
+        self.divide(&ledger, Divider::handle_applied);
         let owned = self.issuer.owned_slots(&ledger);
         let released = self.issuer.released().collect();
         let brings_back = self.issuer.brings_back(now);

@@ -323,7 +323,8 @@ fn five_nodes_go_on_without_two() {
     cluster.stop_nodes();
 }
 
-/// One an hour: a bucket that began empty would refuse for that long.
+/// One an hour: a bucket that began empty would refuse for that long. How soon an epoch opens beside the killed edge is judged
+/// in virtual time, by `core/tests/shares/absent.rs`.
 #[test]
 fn a_slow_rate_has_its_burst_once_through_planned_moves_beside_an_edge_that_was_killed() {
     const PLAN: &str = r#"
@@ -352,15 +353,15 @@ fn a_slow_rate_has_its_burst_once_through_planned_moves_beside_an_edge_that_was_
         let status = cluster.admin(&["status"]).json(Exit::Ok);
         (status[0]["sessions"]["absent"] == 1).then_some(())
     });
-    let allows = |user: usize| {
+    let reason = |user: usize| {
         let body = format!(r#"{{"credential":"{credential}","user":"u{user}"}}"#);
-        ask(&cluster, "/v1/check", &body)["allowed"] == true
+        ask(&cluster, "/v1/check", &body)["reason"].take()
     };
     // An answer that comes too late takes its unit along: so each try is another user's.
     let mut users = 0..;
     let mut newcomer = || {
         until("a new user's unit", || {
-            users.next().filter(|user| allows(*user))
+            users.next().filter(|user| reason(*user) == "ok")
         })
     };
     let first = newcomer();
@@ -371,7 +372,10 @@ fn a_slow_rate_has_its_burst_once_through_planned_moves_beside_an_edge_that_was_
                 (cluster.admin(&words).exit() == Exit::Ok).then_some(())
             });
             newcomer();
-            assert!(!allows(first), "a second burst after {verb} {node}");
+            let again = until("a decision", || {
+                Some(reason(first)).filter(|said| said != "unavailable")
+            });
+            assert_eq!(again, "rate_limited", "after {verb} {node}");
         }
     }
 }

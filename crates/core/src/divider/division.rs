@@ -118,8 +118,14 @@ impl Division {
 
     /// Of a rate, the parts of a unit that are left here, and for how many ms it is to be [kept](Self::keep_until).
     pub(super) fn bucket(&mut self, now: Mono) -> Option<(u64, u64)> {
-        let is_rate = matches!(self.bound, Bound::Rate { .. });
-        is_rate.then(|| (self.own.parts(now), self.full_at.since_ms(now)))
+        let Bound::Rate { rate, burst } = self.bound else {
+            return None;
+        };
+        // The next issuer may never see this limit, and would forget the account by a lower one.
+        let (parts, mut whole) = (self.own.parts(now), Bucket::empty(now, rate, burst));
+        whole.put_parts(now, parts);
+        let fills_ms = whole.ms_until(now, burst).unwrap_or(0);
+        Some((parts, fills_ms.max(self.full_at.since_ms(now))))
     }
 
     /// It is not forgotten before.
@@ -197,7 +203,7 @@ impl Division {
         let possible = self.possible(cost);
         self.rows.entry(boot).or_default().note_ask(now, possible);
         // Edges tell of their largest checks only: that they have cheap ones shows when those ask.
-        if Mode::recalled(now, self.bound.whole(), cost.max(1)).is_none() {
+        if Mode::are_too_many(self.bound.whole(), cost.max(1)) {
             self.cheap_until = now.plus_ms(CHEAP_MS);
             if let Mode::Recalled(_) = self.mode {
                 (self.mode, self.divided_at) = (Mode::Shared, None);

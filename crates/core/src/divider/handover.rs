@@ -17,7 +17,8 @@ use crate::share::most_by_another;
 use crate::time::{DRIFT_PART, Mono};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Most bytes of one command, and so of one slot: some 400 rates. Where more are in use, the others begin empty.
+/// Most bytes of one command, and so of one slot: some 400 rates. Where more are in use, all begin empty: whoever had no line
+/// would pass for one that was not in use, or have a second burst from its limit's common bucket.
 const COMMAND_BYTES_MAX: usize = 32 * 1024;
 /// What a slot takes beside its lines, and a line beside its account's name, at most.
 const NUMBERS_BYTES: usize = 32;
@@ -30,22 +31,19 @@ pub(super) struct Leaving(VecDeque<(usize, Buckets)>);
 impl Leaving {
     /// This node has applied the end of an epoch of its own.
     pub(super) fn push(&mut self, now: Mono, ledger: &Ledger, slot: Slot, tenure: &mut Tenure) {
-        let (mut filled_ms, mut lines) = match (tenure.opened, tenure.legacy(ledger, slot)) {
+        let (filled_ms, lines) = match (tenure.opened, tenure.legacy(ledger, slot)) {
             (Some(opened), _) => tenure.buckets(now, opened),
             // It has given nothing: what was left to it is the next one's.
             (None, Some((filled_ms, lines))) => (filled_ms, lines.to_vec()),
             (None, None) => return,
         };
-        let mut bytes = NUMBERS_BYTES;
-        let fitting = lines.iter().take_while(|line| {
-            let more = line.account.as_str().len().saturating_add(NUMBERS_BYTES);
-            let sum = Some(bytes.saturating_add(more)).filter(|sum| *sum <= COMMAND_BYTES_MAX);
-            sum.inspect(|sum| bytes = *sum).is_some()
-        });
-        let fitting = fitting.count();
-        if fitting < lines.len() {
-            lines.truncate(fitting);
-            filled_ms = 0;
+        let of_line = |line: &BucketLine| line.account.as_str().len().saturating_add(NUMBERS_BYTES);
+        let bytes = lines
+            .iter()
+            .map(of_line)
+            .fold(NUMBERS_BYTES, usize::saturating_add);
+        if bytes > COMMAND_BYTES_MAX {
+            return;
         }
         let epoch = tenure.epoch;
         self.0.push_back((
@@ -124,7 +122,7 @@ impl Divider {
         let Some(tenure) = self.slots.get_mut(&slot) else {
             return;
         };
-        let (Some(opened), Some((mut filled_ms, lines))) =
+        let (Some(opened), Some((filled_ms, lines))) =
             (tenure.opened, tenure.legacy(view.ledger, slot))
         else {
             return;
@@ -134,16 +132,19 @@ impl Divider {
             true => 0,
             false => most_by_another(now.since_ms(opened)),
         };
-        for line in lines {
-            let is_here = line.account.slot() == slot;
-            if !is_here || self.division(now, view, &line.account).is_none() {
-                // It would pass for one that was not in use.
-                filled_ms = 0;
-            }
-        }
+        let have_room = lines.iter().all(|line| {
+            line.account.slot() == slot && self.division(now, view, &line.account).is_some()
+        });
         let Some(tenure) = self.slots.get_mut(&slot) else {
             return;
         };
+        for (account, division) in &mut tenure.accounts {
+            self.agenda.put(account, division, Some(now));
+        }
+        // All or none, as with lines that do not fit.
+        if !have_room {
+            return;
+        }
         let crowded = tenure
             .accounts
             .keys()
@@ -161,7 +162,6 @@ impl Divider {
             if !served.contains(account) {
                 division.inherit(now, division.filled_in(filled_ms), late_ms);
             }
-            self.agenda.put(account, division, Some(now));
         }
         tenure.filled_ms = filled_ms.saturating_sub(late_ms);
         self.counts.inherited = self.counts.inherited.saturating_add(1);

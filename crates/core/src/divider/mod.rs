@@ -282,8 +282,19 @@ impl Divider {
                 touched.insert(&line.account);
             }
         }
+        // The next epoch may have opened without an absent edge, while this node's confirmation still holds. Unanswered, its
+        // checks ask again.
+        let mut is_present = view.ledger.absence(boot).is_none();
+        if !is_present {
+            self.roll.note_back(boot);
+            is_present = crate::planted::absent_edge_served_when_it_asks();
+        }
         let mut crowded = BTreeSet::new();
-        for ask in part.asks.iter().filter(|ask| takes(&ask.account)) {
+        for ask in part
+            .asks
+            .iter()
+            .filter(|ask| is_present && takes(&ask.account))
+        {
             if let Some(division) = self.division(now, view, &ask.account) {
                 let refused = division.ask(now, boot, ask.number, ask.cost);
                 touched.insert(&ask.account);

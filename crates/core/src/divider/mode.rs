@@ -71,8 +71,13 @@ impl Mode {
     pub(super) fn recalled(now: Mono, whole: Share, cost: Units) -> Option<Self> {
         let checks = whole.refill.units_per_hour().checked_div(cost)?;
         let ms = (RECALLED_CHECKS * 3_600_000).checked_div(checks)?;
-        (checks <= RECALLED_PER_HOUR_MAX)
+        (!Self::are_too_many(whole, cost))
             .then(|| Self::Recalled(now.plus_ms(ms.clamp(RECALLED_MS_MIN, RECALLED_MS_MAX))))
+    }
+
+    /// Whether a rate allows so many checks of this cost that they cannot all be round trips.
+    pub(super) fn are_too_many(whole: Share, cost: Units) -> bool {
+        whole.refill.units_per_hour().checked_div(cost) > Some(RECALLED_PER_HOUR_MAX)
     }
 
     /// Whether all checks ask the issuer.

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! present ── a node misses it ──► absent ── a node has seen that for longer than any share lives ──► gone
-//!    ▲                              │ its contacts are not extended                                   │
+//!    ▲                              │ its contacts are not extended, its checks not served            │
 //!    └─────────────── a node hears it ─────────────────────────────────────────────────────────────────┘
 //! ```
 //!

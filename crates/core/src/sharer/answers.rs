@@ -82,6 +82,10 @@ impl<C: Cell> Sharer<C> {
                 row.map_or(Rev(0), Row::rev)
             };
             if let Some((account, end)) = self.asks.answer(now, answer, rev) {
+                let hold = self.slots.get_mut(&slot);
+                if let Some(row) = hold.and_then(|hold| hold.rows.get_mut(&account)) {
+                    row.pace.note_answer(now);
+                }
                 self.end_ask(now, answer.number, &account, end);
             }
         }
@@ -140,7 +144,8 @@ impl<C: Cell> Sharer<C> {
         self.ask_next(account);
     }
 
-    /// Ends checks that waited too long. One that was not even asked for is refused if its issuer is there.
+    /// Ends checks that waited too long. One that was not even asked for is refused if its issuer is there: a
+    /// contact outlives a node, so of a rate only answers to the checks before it show that.
     pub(super) fn expire_asks(&mut self, now: Mono) {
         while let Some((ask, account)) = self.asks.expire(now) {
             let hold = self.slots.get_mut(&account.slot());
@@ -148,12 +153,14 @@ impl<C: Cell> Sharer<C> {
             let contact = owner.and_then(|owner| self.contacts.get(&owner));
             let is_there = contact.is_some_and(|contact| contact.lives_until(now).is_some());
             let row = hold.and_then(|hold| hold.rows.get_mut(&account));
+            let is_of_permits = row.as_ref().is_some_and(|row| row.cell.in_use().is_some());
+            let answers = row.as_ref().is_some_and(|row| row.pace.were_answered(now));
             let was_asked = row.as_ref().is_some_and(|row| row.pace.was_asked(ask));
             // Beside a share the issuer has little to give, however near it is.
             if let Some(row) = row.filter(|row| !row.holds(now)) {
                 row.note_unserved(now);
             }
-            let end = if is_there && !was_asked {
+            let end = if is_there && (is_of_permits || answers) && !was_asked {
                 AskEnd::Refused(Refused::all(now))
             } else {
                 AskEnd::Unanswered

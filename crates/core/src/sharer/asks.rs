@@ -154,6 +154,8 @@ pub(super) struct Pace {
     behind: Vec<(AskNo, Units)>,
     /// The last refusal.
     refused: Refused,
+    /// When the issuer last answered one.
+    answered_at: Option<Mono>,
 }
 
 impl Pace {
@@ -163,6 +165,7 @@ impl Pace {
             most: ASKS_MAX,
             behind: Vec::new(),
             refused: Refused::all(Mono(0)),
+            answered_at: None,
         }
     }
 
@@ -197,6 +200,17 @@ impl Pace {
     /// Whether a check was asked for, not only waited behind others.
     pub(super) fn was_asked(&self, number: AskNo) -> bool {
         self.asked.contains(&number)
+    }
+
+    /// The issuer has answered one.
+    pub(super) fn note_answer(&mut self, now: Mono) {
+        self.answered_at = Some(now);
+    }
+
+    /// Whether it did so while a check waited whose time is over now.
+    pub(super) fn were_answered(&self, now: Mono) -> bool {
+        self.answered_at
+            .is_some_and(|at| now.since_ms(at) <= ASK_TTL_MS)
     }
 
     /// A check has ended.

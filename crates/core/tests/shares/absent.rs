@@ -58,10 +58,27 @@ pub(crate) fn never_back(seed: u64) -> Broken {
     moves_after(seed, 10 * SECOND, false)
 }
 
+/// An edge that is gone reaches only its issuer, which is cut off and deposed: the next one does not wait for that edge, while
+/// the former's confirmation still holds. All checks ask.
+pub(crate) fn asks_the_deposed(seed: u64) -> Broken {
+    let mut world = world(seed, (100, 2), &[200, 200]);
+    world.cut(1, 1, LONG);
+    world.nodes[0].loses_commands = true;
+    miss(&mut world, 1);
+    // Edges hear of the move with their next keepalive, at a full second.
+    world.run(world.now + 10 * SECOND + 900 * MS);
+    world.nodes[0].is_cut = true;
+    world.assign(1);
+    world.run(world.now + 3 * SECOND);
+    world.observer.broken.take()
+}
+
 #[test]
-fn an_edge_that_is_missed_by_mistake_has_no_share_that_the_next_issuer_does_not_know() {
+fn an_edge_that_is_missed_by_mistake_gets_nothing_that_the_next_issuer_does_not_know() {
     for seed in 0..20 {
-        assert_eq!((missed(seed), never_back(seed)), (None, None), "{seed}");
+        for run in [missed, never_back, asks_the_deposed] {
+            assert_eq!(run(seed), None, "{seed}");
+        }
     }
 }
 

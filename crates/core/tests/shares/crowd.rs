@@ -112,3 +112,52 @@ fn who_finds_room_later_has_not_a_second_burst() {
     assert_eq!(accounts, 1, "the common one, which is not full yet");
     assert!(one(&mut issuer) <= 3, "60 an hour, two minutes later");
 }
+
+/// Asks one after the other, until one is refused; answers how many passed.
+fn use_up(issuer: &mut Issuer, address: u32) -> u64 {
+    let passing = (0..).take_while(|_| issuer.ask(ACME, address..address + 1) == 1);
+    passing.count() as u64
+}
+
+#[test]
+fn each_address_has_after_a_move_what_it_had_before() {
+    let mut issuer = issuer();
+    assert_eq!(issuer.ask(ACME, 0..300), 300);
+    assert_eq!(use_up(&mut issuer, 0), BURST - 1);
+    issuer.move_slot(issuer.bound);
+    let left = [0, 299, 300].map(|address| use_up(&mut issuer, address));
+    assert_eq!(left, [0, BURST - 1, BURST]);
+}
+
+#[test]
+fn whose_bucket_was_not_handed_over_has_no_second_burst_from_the_common_one() {
+    let room = u32::try_from(CUSTOMER_CALLERS_MAX).unwrap();
+    let mut issuer = issuer();
+    issuer.ask(ACME, 0..room + 1);
+    assert_eq!(use_up(&mut issuer, room - 1), BURST - 1);
+    issuer.move_slot(issuer.bound);
+    issuer.ask(ACME, 2 * room..3 * room - 1000);
+    // These fill the room, and take too much to have anything of the common bucket.
+    let costly = |address: u32| Ask {
+        number: AskNo(address.into()),
+        account: account(ACME, address),
+        cost: BURST,
+    };
+    issuer.hear((4 * room..4 * room + 1000).map(costly).collect());
+    while issuer.divider.poll().is_some() {}
+    assert_eq!(use_up(&mut issuer, room - 1), 0);
+}
+
+#[test]
+fn a_limit_that_is_lowered_during_a_move_and_raised_again_brings_no_second_burst() {
+    let of = |burst| Bound::Rate {
+        rate: Rate::per_hour(60).unwrap(),
+        burst,
+    };
+    let mut issuer = Issuer::new(1, of(100));
+    assert_eq!(use_up(&mut issuer, 0), 100);
+    issuer.move_slot(of(1));
+    issuer.wait(2 * LONG_MS);
+    issuer.bound = of(100);
+    assert!(use_up(&mut issuer, 0) <= 4, "one a minute");
+}

@@ -10,7 +10,8 @@ use crate::world::{Event, Fates, RATE, Setup, World, slot};
 use tollgate_core::account::AccountId;
 use tollgate_core::ids::ContactNo;
 use tollgate_core::message::{AskAnswer, ShareLines, Shares, SharesOutcome, SlotShares};
-use tollgate_core::sharer::{Cell as _, Refused, Want};
+use tollgate_core::share::ASK_TTL_MS;
+use tollgate_core::sharer::{AskEnd, Cell as _, Output, Refused, Want};
 
 /// Two nodes, of which the first issues, and edges that want so many units a second of 100.
 fn world(seed: u64, wants: &[u64]) -> World {
@@ -341,6 +342,23 @@ fn a_check_that_wants_less_than_was_refused_is_asked_for() {
     let mut want = |cost| edge.sharer.handle_want(now, &rate, cost);
     assert_eq!(want(41), Want::Refused(refused));
     assert!(matches!(want(39), Want::Waits(_)));
+}
+
+/// Its contact lives on for seconds, and says nothing of how the checks before them fared.
+#[test]
+fn checks_that_wait_behind_others_for_a_dead_issuer_are_not_told_that_they_are_too_fast() {
+    let mut world = world(0, &[0]);
+    let (rate, edge) = (AccountId::parse(RATE).unwrap(), &mut world.edges[0]);
+    let now = edge.clock.read(world.now);
+    for _ in 0..20 {
+        edge.sharer.handle_want(now, &rate, 1);
+    }
+    let outputs = std::iter::from_fn(|| edge.sharer.poll(now.plus_ms(ASK_TTL_MS)));
+    let ends = outputs.filter_map(|output| match output {
+        Output::Asked { end, .. } => Some(end),
+        _ => None,
+    });
+    assert_eq!(ends.collect::<Vec<_>>(), [AskEnd::Unanswered; 20]);
 }
 
 #[test]

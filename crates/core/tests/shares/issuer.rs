@@ -23,7 +23,7 @@ pub(crate) struct Issuer {
     pub(crate) edges: Vec<Boot>,
     pub(crate) now: Mono,
     /// Of every account.
-    bound: Bound,
+    pub(crate) bound: Bound,
 }
 
 pub(crate) fn account(customer: &str, address: u32) -> AccountId {
@@ -86,6 +86,28 @@ impl Issuer {
             confirmed: Some(Sent(self.now)),
         };
         what(&mut self.divider, self.now, &view)
+    }
+
+    /// The slot begins another epoch here, which is handed the buckets; then the limit may be another, before it opens.
+    pub(crate) fn move_slot(&mut self, bound: Bound) {
+        let route = self.ledger.route(Slot::of(ACME));
+        let (node, boot) = route.owner.unwrap();
+        let slots = vec![(route.slot, route.epoch)];
+        self.tell(Command::Assign(Assign { slots, node, boot }));
+        while let Some(command) = self.divider.poll_command() {
+            if let Command::HandOver(_) = command {
+                self.tell(command);
+            }
+        }
+        self.bound = bound;
+        self.wait(8000);
+    }
+
+    fn tell(&mut self, command: Command) {
+        let (index, commands) = (self.ledger.index() + 1, vec![command]);
+        let time = LedgerTime(index);
+        self.ledger.apply(index, &Entry { time, commands });
+        self.with(|divider, now, view| divider.handle_applied(now, view));
     }
 
     pub(crate) fn wait(&mut self, ms: u64) {

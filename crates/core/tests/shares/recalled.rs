@@ -94,3 +94,14 @@ fn a_fast_rate_stays_divided_though_each_edge_last_lacked_units_for_a_costly_che
     world.run(world.now + SECOND);
     assert_eq!(holders(&world), 2);
 }
+
+#[test]
+fn a_check_that_costs_more_than_an_hour_brings_ends_no_recall() {
+    let mut world = recalled();
+    let edge = &mut world.edges[1];
+    let now = edge.clock.read(world.now);
+    edge.sharer
+        .handle_want(now, &AccountId::parse(RATE).unwrap(), 10 * 3600 + 1);
+    world.run(world.now + SECOND);
+    assert_eq!(holders(&world), 0);
+}
