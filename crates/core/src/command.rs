@@ -60,7 +60,9 @@ pub struct Buckets {
     pub epoch: Epoch,
     /// Buckets that no line names are full, or have been filling for so long at least, in ms by any clock.
     pub filled_ms: u64,
-    /// The rates that were in use.
+    /// Which part of the slot's lines this is, from 0, and how many there are. Unless all come, none counts.
+    pub part: (u16, u16),
+    /// Rates that were in use.
     pub lines: Vec<BucketLine>,
 }
 

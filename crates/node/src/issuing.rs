@@ -35,6 +35,8 @@ pub const INPUTS_MAX: usize = 8192;
 pub const TAKEN_AT_ONCE: usize = 32;
 /// Positions under way at once; further ones wait in the issuer, gathered by account.
 pub const POSITIONS_MAX: usize = 512;
+/// How often buckets are proposed: a node that is drained hands its leadership over just then.
+const HAND_OVER_ATTEMPTS: usize = 3;
 /// Between two looks at the time.
 pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
 /// Ticks between two sums over all pools, which are for metrics only.
@@ -536,7 +538,13 @@ impl Issuing {
             self.counts.clone(),
         );
         tokio::spawn(async move {
-            let reply = proposer.propose(&command).await;
+            let mut reply = proposer.propose(&command).await;
+            // All else is said again by whoever made it.
+            for _ in 1..HAND_OVER_ATTEMPTS {
+                if reply.is_err() && matches!(command, Command::HandOver(_)) {
+                    reply = proposer.propose(&command).await;
+                }
+            }
             drop(permit);
             match reply {
                 Ok(Reply::Position(reply)) => {
@@ -548,9 +556,15 @@ impl Issuing {
                 Ok(other) => {
                     tracing::error!(?other, "the ledger answered a position with something else");
                 }
+                Err(error) if matches!(command, Command::HandOver(_)) => {
+                    tracing::warn!(%error, "buckets may not be handed over: rates of these slots then begin empty");
+                }
                 Err(error) => {
-                    counts.positions_unknown.fetch_add(1, Ordering::Relaxed);
-                    tracing::debug!(%error, "a position has no answer");
+                    let is_position = matches!(command, Command::Position(_));
+                    counts
+                        .positions_unknown
+                        .fetch_add(is_position.into(), Ordering::Relaxed);
+                    tracing::debug!(%error, "a proposal has no answer");
                 }
             }
         });

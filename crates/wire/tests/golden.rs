@@ -502,6 +502,7 @@ fn commands() -> Vec<Command> {
             slot: slot(),
             epoch: Epoch(7),
             filled_ms: 60_000,
+            part: (1, 2),
             lines: vec![BucketLine {
                 account: account(),
                 parts: 3_600_001,

@@ -17,14 +17,16 @@ use crate::share::most_by_another;
 use crate::time::{DRIFT_PART, Mono};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Most bytes of one command, and so of one slot: some 400 rates. Where more are in use, all begin empty: whoever had no line
-/// would pass for one that was not in use, or have a second burst from its limit's common bucket.
+/// Most bytes of one command: some 400 rates.
 const COMMAND_BYTES_MAX: usize = 32 * 1024;
+/// Most bytes that are handed over at a time: some 100,000 rates, in half as many commands as a node has under way. A slot
+/// that does not fit begins empty as a whole: whoever had no line would pass for one that was not in use, or have a second
+/// burst from its limit's common bucket.
+const LEAVING_BYTES_MAX: usize = 256 * COMMAND_BYTES_MAX;
 /// What a slot takes beside its lines, and a line beside its account's name, at most.
 const NUMBERS_BYTES: usize = 32;
 
-/// Buckets of lost slots that the ledger has not been told, each with its bytes: at most one for each epoch that ended since
-/// the driver last looked.
+/// Buckets of lost slots that the ledger has not been told, each part with its bytes.
 #[derive(Default)]
 pub(super) struct Leaving(VecDeque<(usize, Buckets)>);
 
@@ -37,27 +39,40 @@ impl Leaving {
             (None, Some((filled_ms, lines))) => (filled_ms, lines.to_vec()),
             (None, None) => return,
         };
-        let of_line = |line: &BucketLine| line.account.as_str().len().saturating_add(NUMBERS_BYTES);
-        let bytes = lines
-            .iter()
-            .map(of_line)
-            .fold(NUMBERS_BYTES, usize::saturating_add);
-        if bytes > COMMAND_BYTES_MAX {
-            return;
+        let mut parts = vec![(NUMBERS_BYTES, Vec::new())];
+        for line in lines {
+            let more = line.account.as_str().len().saturating_add(NUMBERS_BYTES);
+            match parts.last_mut() {
+                Some((bytes, lines)) if bytes.saturating_add(more) <= COMMAND_BYTES_MAX => {
+                    *bytes = bytes.saturating_add(more);
+                    lines.push(line);
+                }
+                _ => parts.push((more.saturating_add(NUMBERS_BYTES), vec![line])),
+            }
         }
+        let waiting = self.0.iter().map(|(bytes, _)| bytes);
+        let bytes: usize = waiting.chain(parts.iter().map(|(bytes, _)| bytes)).sum();
+        let count = u16::try_from(parts.len()).ok();
+        let Some(count) = count.filter(|_| bytes <= LEAVING_BYTES_MAX) else {
+            return;
+        };
         let epoch = tenure.epoch;
-        self.0.push_back((
-            bytes,
-            Buckets {
-                slot,
-                epoch,
-                filled_ms,
-                lines,
-            },
-        ));
+        for (part, (bytes, lines)) in (0..count).zip(parts) {
+            let part = (part, count);
+            self.0.push_back((
+                bytes,
+                Buckets {
+                    slot,
+                    epoch,
+                    filled_ms,
+                    part,
+                    lines,
+                },
+            ));
+        }
     }
 
-    /// As many slots as fit into a command.
+    /// As many parts as fit into a command.
     pub(super) fn pop(&mut self) -> Option<Command> {
         let (mut slots, mut room) = (Vec::new(), COMMAND_BYTES_MAX);
         while let Some(rest) = self
@@ -109,7 +124,7 @@ impl Tenure {
         }
         match ledger.handed_over(slot, self.epoch) {
             Some(_) if crate::planted::buckets_inherited_full() => Some((u64::MAX, &[])),
-            Some(buckets) => Some((buckets.filled_ms, &buckets.lines)),
+            Some(left) => Some(left),
             // Before the first epoch nobody has given anything.
             None => (self.epoch == Epoch(1)).then_some((u64::MAX, &[])),
         }

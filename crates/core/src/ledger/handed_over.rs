@@ -4,43 +4,74 @@
 //! was restored lacks them. That costs a rate its burst for a while and never its bound. Next: `divider/handover.rs`.
 
 use super::Ledger;
-use crate::command::Buckets;
+use crate::command::{BucketLine, Buckets};
 use crate::ids::{Epoch, Slot};
 use crate::time::LedgerTime;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// They go with the first tick after so long: an epoch has opened by then.
 const KEPT_MS: u64 = 20_000;
+/// While so many lines are kept, of some 100 bytes each, no more are taken: those of two issuers that were full of callers.
+const LINES_KEPT_MAX: usize = 1 << 18;
 
-/// The last of each slot, and when they came.
+/// The last of each slot.
 #[derive(Clone, Debug, Default)]
-pub(super) struct HandedOver(BTreeMap<Slot, (LedgerTime, Buckets)>);
+pub(super) struct HandedOver(BTreeMap<Slot, Gathered>);
+
+/// The parts of one slot's [`Buckets`] that have come.
+#[derive(Clone, Debug)]
+struct Gathered {
+    since: LedgerTime,
+    epoch: Epoch,
+    filled_ms: u64,
+    parts: usize,
+    came: BTreeSet<u16>,
+    lines: Vec<BucketLine>,
+}
 
 impl Ledger {
     pub(super) fn hand_over(&mut self, all: &[Buckets]) {
+        let kept = self.handed_over.0.values().map(|slot| slot.lines.len());
+        if kept.sum::<usize>() >= LINES_KEPT_MAX {
+            return;
+        }
         for buckets in all {
-            if are_for(buckets, self.route(buckets.slot).epoch) {
-                let kept = (self.meta.time, buckets.clone());
-                self.handed_over.0.insert(buckets.slot, kept);
+            if !is_for(buckets.epoch, self.route(buckets.slot).epoch) {
+                continue;
+            }
+            let (part, parts) = buckets.part;
+            let none = || Gathered {
+                since: self.meta.time,
+                epoch: buckets.epoch,
+                filled_ms: buckets.filled_ms,
+                parts: parts.into(),
+                came: BTreeSet::new(),
+                lines: Vec::new(),
+            };
+            let gathered = self.handed_over.0.entry(buckets.slot).or_insert_with(none);
+            if gathered.epoch != buckets.epoch {
+                *gathered = none();
+            }
+            if gathered.came.insert(part) {
+                gathered.lines.extend_from_slice(&buckets.lines);
             }
         }
     }
 
     pub(super) fn forget_handed_over(&mut self) {
-        let time = self.meta.time;
-        let kept = &mut self.handed_over.0;
-        kept.retain(|_, (at, _)| time.since_ms(*at) < KEPT_MS);
+        let (kept, time) = (&mut self.handed_over.0, self.meta.time);
+        kept.retain(|_, gathered| time.since_ms(gathered.since) < KEPT_MS);
     }
 
-    /// What the issuer of a slot's epoch before this one left.
-    pub(crate) fn handed_over(&self, slot: Slot, epoch: Epoch) -> Option<&Buckets> {
-        let (_, buckets) = self.handed_over.0.get(&slot)?;
-        are_for(buckets, epoch).then_some(buckets)
+    /// What the issuer of a slot's epoch before this one left, once all parts have come: [`Buckets::filled_ms`] and the lines.
+    pub(crate) fn handed_over(&self, slot: Slot, epoch: Epoch) -> Option<(u64, &[BucketLine])> {
+        let gathered = self.handed_over.0.get(&slot)?;
+        let is_whole = gathered.came.len() == gathered.parts;
+        (is_whole && is_for(gathered.epoch, epoch)).then_some((gathered.filled_ms, &gathered.lines))
     }
 }
 
 /// Only the next epoch's: an issuer in between may have given away all that an earlier one left.
-fn are_for(buckets: &Buckets, epoch: Epoch) -> bool {
-    buckets.epoch.0.checked_add(1) == Some(epoch.0)
-        || crate::planted::buckets_of_any_epoch_inherited()
+fn is_for(over: Epoch, epoch: Epoch) -> bool {
+    over.0.checked_add(1) == Some(epoch.0) || crate::planted::buckets_of_any_epoch_inherited()
 }

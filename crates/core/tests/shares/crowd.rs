@@ -122,10 +122,10 @@ fn use_up(issuer: &mut Issuer, address: u32) -> u64 {
 #[test]
 fn each_address_has_after_a_move_what_it_had_before() {
     let mut issuer = issuer();
-    assert_eq!(issuer.ask(ACME, 0..300), 300);
+    assert_eq!(issuer.ask(ACME, 0..9000), 9000);
     assert_eq!(use_up(&mut issuer, 0), BURST - 1);
-    issuer.move_slot(issuer.bound);
-    let left = [0, 299, 300].map(|address| use_up(&mut issuer, address));
+    issuer.move_slot(issuer.bound, 0);
+    let left = [0, 8999, 9000].map(|address| use_up(&mut issuer, address));
     assert_eq!(left, [0, BURST - 1, BURST]);
 }
 
@@ -135,7 +135,7 @@ fn whose_bucket_was_not_handed_over_has_no_second_burst_from_the_common_one() {
     let mut issuer = issuer();
     issuer.ask(ACME, 0..room + 1);
     assert_eq!(use_up(&mut issuer, room - 1), BURST - 1);
-    issuer.move_slot(issuer.bound);
+    issuer.move_slot(issuer.bound, 1);
     issuer.ask(ACME, 2 * room..3 * room - 1000);
     // These fill the room, and take too much to have anything of the common bucket.
     let costly = |address: u32| Ask {
@@ -156,7 +156,7 @@ fn a_limit_that_is_lowered_during_a_move_and_raised_again_brings_no_second_burst
     };
     let mut issuer = Issuer::new(1, of(100));
     assert_eq!(use_up(&mut issuer, 0), 100);
-    issuer.move_slot(of(1));
+    issuer.move_slot(of(1), 0);
     issuer.wait(2 * LONG_MS);
     issuer.bound = of(100);
     assert!(use_up(&mut issuer, 0) <= 4, "one a minute");

@@ -89,15 +89,17 @@ impl Issuer {
     }
 
     /// The slot begins another epoch here, which is handed the buckets; then the limit may be another, before it opens.
-    pub(crate) fn move_slot(&mut self, bound: Bound) {
+    /// Each command comes twice, the last first; so many of them are `lost`.
+    pub(crate) fn move_slot(&mut self, bound: Bound, lost: usize) {
         let route = self.ledger.route(Slot::of(ACME));
         let (node, boot) = route.owner.unwrap();
         let slots = vec![(route.slot, route.epoch)];
         self.tell(Command::Assign(Assign { slots, node, boot }));
-        while let Some(command) = self.divider.poll_command() {
-            if let Command::HandOver(_) = command {
-                self.tell(command);
-            }
+        let commands = std::iter::from_fn(|| self.divider.poll_command());
+        let commands = commands.filter(|command| matches!(command, Command::HandOver(_)));
+        for command in commands.collect::<Vec<_>>().into_iter().rev().skip(lost) {
+            self.tell(command.clone());
+            self.tell(command);
         }
         self.bound = bound;
         self.wait(8000);

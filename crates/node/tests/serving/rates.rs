@@ -1,5 +1,6 @@
 //! Rates as a real issuer divides them: only with a view that the cluster confirmed.
 
+use crate::cluster::soon;
 use crate::with_key_of;
 use serde_json::json;
 use tollgate_core::catalog::Allowance;
@@ -40,6 +41,38 @@ async fn an_edge_that_asks_for_a_rate_gets_a_share_of_it_and_no_more_than_there_
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_stops_hands_over_what_its_buckets_have() {
+    let catalog = json!({
+        "plan": [{ "id": "free", "limit": [
+            { "name": "pace", "meter": "requests", "per": "customer", "rate": "1/h", "burst": 1 },
+        ] }],
+        "customer": [{ "id": "acme" }],
+        "license": [{ "id": "acme-free", "customer": "acme", "plan": "free" }],
+    });
+    let (mut cluster, key, secret) = with_key_of(catalog).await;
+    let issuer = cluster.issuer_of("acme").await;
+    let server = cluster.take(issuer);
+    soon("it leaves", server.leaving().leave()).await;
+    server.stop();
+    soon("it stops", server.ended()).await.unwrap();
+    let next = cluster.issuer_other_than(issuer, "acme").await;
+    let mut edge = cluster.edge(next).await;
+    edge.open_session(1).await;
+    let account = crate::edge::account_of(&edge.resolve(&key, &secret, 1, 1).await);
+    // An empty bucket would take an hour.
+    soon("a check passes", async {
+        for ask in 1.. {
+            edge.standing().await;
+            let answers = edge.demand(&account, ask).await.answers;
+            if answers.iter().any(|answer| answer.retry_ms.is_none()) {
+                break;
+            }
+        }
+    })
+    .await;
 }
 
 /// Else its contact, and every share with it, would end at the node before it ends at the edge.
