@@ -343,7 +343,7 @@ impl Ledger {
                 (RecordKey::Pepper, Record::Pepper(v)) => ledger.pepper.put((), v),
                 (RecordKey::Drained(node), Record::Drained) => ledger.drained.put(node, ()),
                 (RecordKey::Absence(boot), Record::Absence(v)) => {
-                    ledger.sessions.absent.put(boot, v)
+                    ledger.sessions.absent.put(boot, v);
                 }
                 (key, _) => return Err(RestoreError::Kind(key)),
             }

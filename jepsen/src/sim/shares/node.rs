@@ -75,10 +75,10 @@ impl World {
         for command in commands {
             match &command {
                 Command::Attendance(told) if !told.back.is_empty() => {
-                    self.reach(Situation::EdgeBack)
+                    self.reach(Situation::EdgeBack);
                 }
                 Command::Attendance(told) if !told.gone.is_empty() => {
-                    self.reach(Situation::EdgeGone)
+                    self.reach(Situation::EdgeGone);
                 }
                 Command::HandOver(all) if all.iter().any(|buckets| !buckets.lines.is_empty()) => {
                     self.reach(Situation::BucketsHandedOver);
