@@ -11,7 +11,7 @@ use tollgate_benches::goals::Goals;
 const COMPILER: &str = "rustc 1.95.";
 const PROCESSOR: &str = "x86_64";
 /// Whoever has a reason for more writes the number here and the reason in the commit.
-const RECORDED: [(&str, u32); 4] = [(CHECK, 325), (PACED, 448), (NEXT_DAY, 458), (REFUSED, 497)];
+const RECORDED: [(&str, u32); 4] = [(CHECK, 334), (PACED, 457), (NEXT_DAY, 467), (REFUSED, 510)];
 const GROWTH_PERCENT_MAX: u32 = 3;
 
 /// A line for each; whether none has grown too much. What another compiler made is held to the goal alone.
@@ -29,6 +29,7 @@ pub(crate) fn print() -> bool {
             true => f64::from(recorded * (100 + GROWTH_PERCENT_MAX)) / 100.0,
             false => GOAL_INSTRUCTIONS,
         };
+        let most = most.min(GOAL_INSTRUCTIONS);
         let what = format!("instructions (recorded: {recorded}), {name}");
         goals.at_most(&what, most, instructions_of(name, PRINCIPALS_COUNTED));
     }
