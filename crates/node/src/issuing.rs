@@ -275,6 +275,11 @@ impl Issuing {
             self.issuer.handle_timeout(ahead, &self.ledger.read());
             self.forward();
         }
+        while let Some(command) = self.divider.poll_command() {
+            // Nobody else takes one meanwhile.
+            drop(self.permits.acquire().await);
+            self.propose(command);
+        }
         // Every permit back means that every position has its answer or is given up.
         let all = u32::try_from(POSITIONS_MAX).unwrap_or(u32::MAX);
         loop {
@@ -468,7 +473,10 @@ impl Issuing {
             let boot = shares.boot;
             self.send(boot, |outlet| &outlet.lease, NodeMessage::Shares(shares));
         }
-        while let Some(command) = self.divider.poll_command() {
+        // Buckets are said once: they wait in the divider rather than be dropped.
+        while self.permits.available_permits() > 0
+            && let Some(command) = self.divider.poll_command()
+        {
             if let Command::Attendance(Attendance { silent, back, .. }) = &command {
                 if !silent.is_empty() {
                     tracing::warn!(boots = ?silent, "edges are silent: takeovers will soon not wait for them");

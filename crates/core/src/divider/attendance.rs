@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Between two looks at all edges. What the ledger did not take is said again with the next.
 const CALL_MS: u64 = 1000;
+/// Between two words of who is back: while the log takes none, each message of an absent edge would make another.
+const BACK_MS: u64 = 50;
 /// An edge without a contact for so long is missed. One that others hear is back at once: so it is twice as long each time,
 /// up to the second.
 const PATIENCE_MS: u64 = 4000;
@@ -27,6 +29,8 @@ pub(super) struct Roll {
     /// Absences by their log index, and since when this replica has them at least.
     seen: BTreeMap<(Boot, u64), Mono>,
     back: BTreeSet<Boot>,
+    /// When those are told next.
+    back_at: Mono,
     unsaid: Attendance,
 }
 
@@ -38,10 +42,14 @@ impl Roll {
 
     /// Time went on. `misses`: whether silence here means anything, which it does at an issuer whose view is confirmed.
     pub(super) fn call(&mut self, now: Mono, ledger: &Ledger, contacts: &Contacts, misses: bool) {
-        while self.unsaid.back.len() < LINES_MAX
+        while now >= self.back_at
+            && self.unsaid.back.len() < LINES_MAX
             && let Some(boot) = self.back.pop_first()
         {
             self.unsaid.back.push(boot);
+        }
+        if !self.unsaid.back.is_empty() {
+            self.back_at = now.plus_ms(BACK_MS);
         }
         if self.called_at.is_some_and(|at| now.since_ms(at) < CALL_MS) {
             return;

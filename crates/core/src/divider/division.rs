@@ -34,6 +34,12 @@ const UNRECALLED_MS: u64 = 1000;
 /// Nor for so long after a check has asked that is so cheap that all of its kind would be too many round trips.
 const CHEAP_MS: u64 = 60_000;
 
+/// What is divided of a rate whose limit is gone, and may come back.
+pub(super) const NO_RATE: Bound = Bound::Rate {
+    rate: Rate::ZERO,
+    burst: 0,
+};
+
 /// What a look at a division goes by.
 pub(super) struct Look<'a> {
     pub(super) now: Mono,
@@ -62,6 +68,8 @@ pub(super) struct Seen {
 /// See the module's text.
 pub(super) struct Division {
     bound: Bound,
+    /// The highest rate that it has had.
+    fastest: Rate,
     /// What is left here. Of permits only its cap matters.
     own: Bucket,
     rows: BTreeMap<Boot, Row>,
@@ -91,6 +99,7 @@ impl Division {
         let whole = bound.whole();
         Self {
             bound,
+            fastest: whole.refill,
             own: Bucket::empty(since.unwrap_or(now), whole.refill, whole.cap),
             rows: BTreeMap::new(),
             asks: Asks::default(),
@@ -141,14 +150,9 @@ impl Division {
         bucket.parts(Mono(0))
     }
 
-    /// Adds parts that the issuer before has left, less what the whole rate brings in `late_ms`.
+    /// Adds parts that the issuer before has left, less what the whole rate may have brought in `late_ms`.
     pub(super) fn inherit(&mut self, now: Mono, parts: u64, late_ms: u64) {
-        let came = self
-            .bound
-            .whole()
-            .refill
-            .units_per_hour()
-            .saturating_mul(late_ms);
+        let came = self.fastest.units_per_hour().saturating_mul(late_ms);
         self.own.put_parts(now, parts.saturating_sub(came));
         self.empty_until = now;
     }
@@ -156,10 +160,7 @@ impl Division {
     /// The limit that is in force now; `None`: there is none any more.
     pub(super) fn set_bound(&mut self, now: Mono, bound: Option<Bound>) {
         let bound = bound.unwrap_or(match self.bound {
-            Bound::Rate { .. } => Bound::Rate {
-                rate: Rate::ZERO,
-                burst: 0,
-            },
+            Bound::Rate { .. } => NO_RATE,
             Bound::Permits(_) => Bound::Permits(0),
         });
         if bound != self.bound {
@@ -168,6 +169,7 @@ impl Division {
             let fills_ms = emptied.ms_until(now, before.cap).unwrap_or(0);
             self.keep_until(now.plus_ms(fills_ms));
             self.bound = bound;
+            self.fastest = self.fastest.max(bound.whole().refill);
             if let Mode::Recalled(_) = self.mode {
                 self.mode = Mode::Shared;
             }

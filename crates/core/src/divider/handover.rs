@@ -7,9 +7,10 @@
 //!
 //! docs/decisions/0019-buckets-are-handed-over.md has the argument. Next: [`super::division`].
 
-use super::division::Division;
+use super::division::{Division, NO_RATE};
 use super::tenure::Tenure;
 use super::{Divider, View};
+use crate::account::AccountId;
 use crate::command::{BucketLine, Buckets, Command};
 use crate::ids::{Epoch, Slot};
 use crate::ledger::Ledger;
@@ -146,6 +147,12 @@ impl Divider {
         let late_ms = match crate::planted::late_buckets_inherited_whole() {
             true => 0,
             false => most_by_another(now.since_ms(opened)),
+        };
+        // One that has no limit now is kept all the same: else it would pass for unused when the limit comes back.
+        let bounds = |account: &AccountId| (view.bounds)(account).or(Some(NO_RATE));
+        let view = &View {
+            bounds: &bounds,
+            ..*view
         };
         let have_room = lines.iter().all(|line| {
             line.account.slot() == slot && self.division(now, view, &line.account).is_some()

@@ -161,3 +161,16 @@ fn a_limit_that_is_lowered_during_a_move_and_raised_again_brings_no_second_burst
     issuer.bound = of(100);
     assert!(use_up(&mut issuer, 0) <= 4, "one a minute");
 }
+
+#[test]
+fn an_account_that_has_no_limit_during_a_move_costs_others_nothing_and_gains_nothing() {
+    let mut issuer = issuer();
+    assert_eq!(use_up(&mut issuer, 0), BURST);
+    issuer.suspended = Some(account(ACME, 0));
+    issuer.move_slot(issuer.bound, 0);
+    issuer.suspended = None;
+    assert_eq!(
+        [0, 1].map(|address| use_up(&mut issuer, address)),
+        [0, BURST]
+    );
+}

@@ -1,6 +1,6 @@
 //! Slots that move while their issuer lives: a rate has afterwards what it had before, and no more.
 
-use crate::clock::{MS, SECOND};
+use crate::clock::{Chance, MS, SECOND};
 use crate::edge::{Down, EdgeWake};
 use crate::figures::passed;
 use crate::observer::Limits;
@@ -130,7 +130,7 @@ pub(crate) fn late(seed: u64) -> Broken {
 }
 
 /// The next issuer gives away what it inherited and dies; a third epoch begins.
-pub(crate) fn skipped(seed: u64) -> Broken {
+fn skipped(seed: u64) -> Broken {
     let mut world = idle(seed, 10, 8);
     give_to(&mut world, 1);
     burst(&mut world, 0, 8);
@@ -141,9 +141,75 @@ pub(crate) fn skipped(seed: u64) -> Broken {
     world.observer.broken.take()
 }
 
+/// As [`late`], and the rate is lowered just before the burst that had filled by the former one is used.
+fn late_and_lowered(seed: u64) -> Broken {
+    let mut world = idle(seed, 10 * 3600, 3);
+    world.nodes[0].is_stuck = true;
+    give_to(&mut world, 1);
+    (0..2).for_each(|edge| assert!(burst(&mut world, edge, 1) <= 1));
+    world.run(world.now + 5 * SECOND);
+    world.limit(Limits {
+        rate: 10,
+        ..world.setup.limits
+    });
+    world.run(world.now + 20 * MS);
+    for (edge, after) in [(0, 0), (1, 60 * MS)] {
+        for check in 0..3 {
+            let wake = EdgeWake::Check(true, 0);
+            world.schedule(world.now + after + check, Event::Edge(edge, 1, wake));
+        }
+    }
+    world.run(world.now + 20 * MS);
+    world.mend_node(0);
+    world.run(world.now + SECOND);
+    world.observer.broken.take()
+}
+
 #[test]
 fn buckets_that_come_late_or_are_of_an_older_epoch_bring_no_second_burst() {
     for seed in 0..20 {
-        assert_eq!((late(seed), skipped(seed)), (None, None), "{seed}");
+        for run in [late, late_and_lowered, skipped] {
+            assert_eq!(run(seed), None, "{seed}");
+        }
     }
+}
+
+/// Bursts after pauses, which steady clients never have, among moves, stalls, crashes and changes of a slow limit.
+pub(crate) fn at_random(seed: u64) -> Broken {
+    let mut chance = Chance::new(seed ^ 0xb0c4);
+    let limits = |chance: &mut Chance| Limits {
+        rate: chance.one_of(&[10, 600, 3600, 36_000]),
+        burst: chance.one_of(&[1, 3, 8, 20]),
+        permits: 0,
+    };
+    let first = limits(&mut chance);
+    let mut world = idle(seed, first.rate, first.burst);
+    for _ in 0..30 {
+        let one = usize::from(chance.percent(50));
+        match chance.between(0, 12) {
+            0..3 => give_to(&mut world, one),
+            3 => world.nodes[one].is_stuck = true,
+            4 | 5 => world.mend_node(one),
+            6 => world.restart_node(one),
+            7 => match chance.percent(20) {
+                true => world.limit(Limits { rate: 0, ..first }),
+                false => world.limit(limits(&mut chance)),
+            },
+            8 => world.limit(first),
+            _ => (0..10).for_each(|check| {
+                let wake = EdgeWake::Check(true, 0);
+                world.schedule(world.now + check, Event::Edge(one, 1, wake));
+            }),
+        }
+        let pause = chance.one_of(&[0, 10 * MS, 50 * MS, SECOND, 8 * SECOND, 70 * SECOND]);
+        world.run(world.now + chance.between(0, pause + 1));
+    }
+    world.run(world.now + SECOND);
+    world.observer.broken.take()
+}
+
+#[test]
+fn no_order_of_moves_stalls_and_limits_brings_a_second_burst() {
+    let broken = crate::seeds().filter_map(|seed| Some((seed, at_random(seed)?)));
+    assert_eq!(broken.take(10).collect::<Vec<_>>(), []);
 }

@@ -24,6 +24,8 @@ pub(crate) struct Issuer {
     pub(crate) now: Mono,
     /// Of every account.
     pub(crate) bound: Bound,
+    /// But for this one, which has no limit.
+    pub(crate) suspended: Option<AccountId>,
 }
 
 pub(crate) fn account(customer: &str, address: u32) -> AccountId {
@@ -72,6 +74,7 @@ impl Issuer {
             edges,
             now: Mono(1),
             bound,
+            suspended: None,
         };
         // The epoch opens, and buckets fill.
         issuer.wait(5 * LONG_MS);
@@ -79,7 +82,8 @@ impl Issuer {
     }
 
     pub(crate) fn with<R>(&mut self, what: impl FnOnce(&mut Divider, Mono, &View<'_>) -> R) -> R {
-        let bounds = |_: &AccountId| Some(self.bound);
+        let bounds =
+            |account: &AccountId| (self.suspended.as_ref() != Some(account)).then_some(self.bound);
         let view = View {
             ledger: &self.ledger,
             bounds: &bounds,

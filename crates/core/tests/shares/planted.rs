@@ -31,7 +31,9 @@ fn run_of(fault: &str) -> (&'static str, fn(u64) -> Broken) {
         "absent_edge_gone_at_once" => ("missed", absent::missed),
         "absent_edge_stays_in_contact" => ("never back", absent::never_back),
         "late_buckets_inherited_whole" => ("late", handover::late),
-        "buckets_of_any_epoch_inherited" => ("skipped", handover::skipped),
+        "buckets_of_any_epoch_inherited" | "buckets_inherited_full" => {
+            ("bursts", handover::at_random)
+        }
         "absent_edge_served_when_it_asks" => ("asks the deposed", absent::asks_the_deposed),
         _ => ("random", trouble::run),
     }
