@@ -46,6 +46,11 @@ pub fn most_by_another(ms: u64) -> u64 {
     ms.saturating_add(ms.div_ceil(DRIFT_PART)).saturating_add(2)
 }
 
+/// The least that any other clock shows when this one shows that `ms` have passed.
+pub(crate) fn least_by_another(ms: u64) -> u64 {
+    ms.saturating_sub(ms.div_ceil(DRIFT_PART)).saturating_sub(2)
+}
+
 /// What is divided: a limit whose units come back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Bound {

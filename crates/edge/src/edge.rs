@@ -421,7 +421,9 @@ impl Edge {
             } else {
                 let (wake, woken) = oneshot::channel();
                 let asks_for = lacking.rate();
-                asks_for.inspect(|limit| lacked.add(*limit));
+                if let Some(limit) = asks_for {
+                    lacked.add(limit);
+                }
                 let asked_at = clock::now();
                 let outcome = self.ask(request, lacking, Some(wake));
                 let told = tokio::time::timeout_at(deadline, woken).await;

@@ -473,7 +473,7 @@ impl Issuing {
             let boot = shares.boot;
             self.send(boot, |outlet| &outlet.lease, NodeMessage::Shares(shares));
         }
-        // Buckets are said once: they wait in the divider rather than be dropped.
+        // The divider does not repeat buckets: they wait there rather than be dropped.
         while self.permits.available_permits() > 0
             && let Some(command) = self.divider.poll_command()
         {

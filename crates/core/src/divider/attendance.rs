@@ -1,4 +1,4 @@
-//! [`Roll`]: which edges this node misses, and what it tells the ledger of that ([`crate::ledger::absence`]).
+//! [`Absentees`]: which edges this node misses, and what it tells the ledger of that ([`crate::ledger::absence`]).
 //!
 //! Owns the one time that the bound rests on: an edge is gone when this node has *seen* its absence for as long as a new
 //! epoch waits by time. Whoever extended a contact without knowing of it had a confirmation from before.
@@ -16,13 +16,13 @@ const CALL_MS: u64 = 1000;
 /// Between two words of who is back: while the log takes none, each message of an absent edge would make another.
 const BACK_MS: u64 = 50;
 /// An edge without a contact for so long is missed. One that others hear is back at once: so it is twice as long each time,
-/// up to the second.
+/// up to an hour.
 const PATIENCE_MS: u64 = 4000;
 const PATIENCE_MAX_MS: u64 = 3_600_000;
 
 /// See the module's text. As large as the registry at most.
 #[derive(Default)]
-pub(super) struct Roll {
+pub(super) struct Absentees {
     called_at: Option<Mono>,
     /// Edges without a contact here: since when, and how long they are given.
     silent: BTreeMap<Boot, (Mono, u64)>,
@@ -34,10 +34,14 @@ pub(super) struct Roll {
     unsaid: Attendance,
 }
 
-impl Roll {
-    /// An absent edge was heard.
-    pub(super) fn note_back(&mut self, boot: Boot) {
-        self.back.insert(boot);
+impl Absentees {
+    /// An edge was heard. Answers whether it is present by this replica; if not, the ledger is told that it is back.
+    pub(super) fn hear(&mut self, ledger: &Ledger, boot: Boot) -> bool {
+        let is_present = ledger.absence(boot).is_none();
+        if !is_present {
+            self.back.insert(boot);
+        }
+        is_present
     }
 
     /// Time went on. `misses`: whether silence here means anything, which it does at an issuer whose view is confirmed.

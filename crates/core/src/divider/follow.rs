@@ -24,7 +24,7 @@ impl Divider {
                 continue;
             }
             if let Some(mut tenure) = self.slots.remove(&slot) {
-                self.leaving.push(now, ledger, slot, &mut tenure);
+                self.to_hand_over.push(now, ledger, slot, &mut tenure);
                 for (account, mut division) in tenure.accounts {
                     self.agenda.put(&account, &mut division, None);
                     self.crowd.leave(&account);
@@ -89,7 +89,7 @@ impl Divider {
         let mut heirs = Vec::new();
         for (slot, tenure) in &mut self.slots {
             open(&mut self.agenda, now, view.ledger, tenure);
-            if tenure.opened.is_some() && tenure.legacy(view.ledger, *slot).is_some() {
+            if tenure.opened.is_some() && tenure.to_inherit(view.ledger, *slot).is_some() {
                 heirs.push(*slot);
             }
         }

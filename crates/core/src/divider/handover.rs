@@ -14,8 +14,8 @@ use crate::account::AccountId;
 use crate::command::{BucketLine, Buckets, Command};
 use crate::ids::{Epoch, Slot};
 use crate::ledger::Ledger;
-use crate::share::most_by_another;
-use crate::time::{DRIFT_PART, Mono};
+use crate::share::{least_by_another, most_by_another};
+use crate::time::Mono;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Most bytes of one command: some 400 rates.
@@ -29,12 +29,12 @@ const NUMBERS_BYTES: usize = 32;
 
 /// Buckets of lost slots that the ledger has not been told, each part with its bytes.
 #[derive(Default)]
-pub(super) struct Leaving(VecDeque<(usize, Buckets)>);
+pub(super) struct ToHandOver(VecDeque<(usize, Buckets)>);
 
-impl Leaving {
+impl ToHandOver {
     /// This node has applied the end of an epoch of its own.
     pub(super) fn push(&mut self, now: Mono, ledger: &Ledger, slot: Slot, tenure: &mut Tenure) {
-        let (filled_ms, lines) = match (tenure.opened, tenure.legacy(ledger, slot)) {
+        let (filled_ms, lines) = match (tenure.opened, tenure.to_inherit(ledger, slot)) {
             (Some(opened), _) => tenure.buckets(now, opened),
             // It has given nothing: what was left to it is the next one's.
             (None, Some((filled_ms, lines))) => (filled_ms, lines.to_vec()),
@@ -88,11 +88,6 @@ impl Leaving {
     }
 }
 
-/// The least that any other clock shows when this one shows that `ms` have passed.
-fn least_by_another(ms: u64) -> u64 {
-    ms.saturating_sub(ms.div_ceil(DRIFT_PART)).saturating_sub(2)
-}
-
 impl Tenure {
     /// [`Buckets::filled_ms`] and the lines, of an epoch that has opened.
     fn buckets(&mut self, now: Mono, opened: Mono) -> (u64, Vec<BucketLine>) {
@@ -115,7 +110,7 @@ impl Tenure {
     }
 
     /// The same of the epoch before, where they have come and are not taken in yet.
-    pub(super) fn legacy<'l>(
+    pub(super) fn to_inherit<'l>(
         &self,
         ledger: &'l Ledger,
         slot: Slot,
@@ -139,7 +134,7 @@ impl Divider {
             return;
         };
         let (Some(opened), Some((filled_ms, lines))) =
-            (tenure.opened, tenure.legacy(view.ledger, slot))
+            (tenure.opened, tenure.to_inherit(view.ledger, slot))
         else {
             return;
         };
@@ -170,7 +165,7 @@ impl Divider {
         let crowded = tenure
             .accounts
             .keys()
-            .filter(|account| tenure.was_crowded(account));
+            .filter(|account| tenure.crowded_at(account).is_some());
         let mut served: BTreeSet<_> = crowded.cloned().collect();
         for line in lines {
             if let Some(division) = tenure.accounts.get_mut(&line.account) {

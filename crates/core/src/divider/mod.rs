@@ -42,11 +42,11 @@ use crate::message::{
 use crate::share::{Bound, CONFIRMATION_TTL_MS, SHARE_LINES_MAX};
 use crate::time::{Mono, Received, Sent};
 use agenda::Agenda;
-use attendance::Roll;
+use attendance::Absentees;
 use contacts::Contacts;
 use crowd::Crowd;
 use division::{Division, Look};
-use handover::Leaving;
+use handover::ToHandOver;
 use mode::Mode;
 use outbox::Outbox;
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,8 +112,8 @@ impl Counts {
 pub struct Divider {
     me: (NodeId, Boot),
     contacts: Contacts,
-    roll: Roll,
-    leaving: Leaving,
+    absentees: Absentees,
+    to_hand_over: ToHandOver,
     slots: BTreeMap<Slot, Tenure>,
     crowd: Crowd,
     agenda: Agenda,
@@ -130,8 +130,8 @@ impl Divider {
         Self {
             me: (node, boot),
             contacts: Contacts::default(),
-            roll: Roll::default(),
-            leaving: Leaving::default(),
+            absentees: Absentees::default(),
+            to_hand_over: ToHandOver::default(),
             slots: BTreeMap::new(),
             crowd: Crowd::default(),
             agenda: Agenda::default(),
@@ -175,11 +175,8 @@ impl Divider {
         if view.ledger.edge_boot(boot) == EdgeBoot::Fenced {
             return None;
         }
-        let mut is_present = view.ledger.absence(boot).is_none();
-        if !is_present {
-            self.roll.note_back(boot);
-            is_present = crate::planted::absent_edge_stays_in_contact();
-        }
+        let is_present = self.absentees.hear(view.ledger, boot)
+            || crate::planted::absent_edge_stays_in_contact();
         Some(Standing {
             boot,
             sent_mark,
@@ -232,7 +229,8 @@ impl Divider {
         self.handle_applied(now, view);
         self.end_contacts(now, view);
         let misses = !self.slots.is_empty() && view.holds(now);
-        self.roll.call(now, view.ledger, &self.contacts, misses);
+        self.absentees
+            .call(now, view.ledger, &self.contacts, misses);
         for _ in 0..LOOKS_MAX {
             let Some(account) = self.agenda.due(now) else {
                 break;
@@ -254,8 +252,8 @@ impl Divider {
 
     /// What is to be proposed to the ledger. No bound rests on one that fails, and its reply says nothing.
     pub fn poll_command(&mut self) -> Option<Command> {
-        let attendance = || self.roll.pop().map(Command::Attendance);
-        self.leaving.pop().or_else(attendance)
+        let attendance = || self.absentees.pop().map(Command::Attendance);
+        self.to_hand_over.pop().or_else(attendance)
     }
 
     fn handle_part(
@@ -284,11 +282,8 @@ impl Divider {
         }
         // The next epoch may have opened without an absent edge, while this node's confirmation still holds. Unanswered, its
         // checks ask again.
-        let mut is_present = view.ledger.absence(boot).is_none();
-        if !is_present {
-            self.roll.note_back(boot);
-            is_present = crate::planted::absent_edge_served_when_it_asks();
-        }
+        let is_present = self.absentees.hear(view.ledger, boot)
+            || crate::planted::absent_edge_served_when_it_asks();
         let mut crowded = BTreeSet::new();
         for ask in part
             .asks

@@ -110,12 +110,8 @@ impl Tenure {
         division
     }
 
-    /// Whether a user or an address may have been served from its limit's common account.
-    pub(super) fn was_crowded(&self, account: &AccountId) -> bool {
-        self.crowded_at(account).is_some()
-    }
-
-    fn crowded_at(&self, account: &AccountId) -> Option<Mono> {
+    /// When a user or an address may last have been served from its limit's common account.
+    pub(super) fn crowded_at(&self, account: &AccountId) -> Option<Mono> {
         let common = account.names_a_caller().then(|| account.common())?;
         self.accounts.get(&common)?.crowded_at()
     }
