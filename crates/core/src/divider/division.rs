@@ -324,7 +324,8 @@ impl Division {
         seen
     }
 
-    /// Takes all shares back before a check is refused whose units may lie at another edge.
+    /// Takes all shares back before a check is refused whose units may lie at another edge, or have run over at its own,
+    /// which has room for a single check.
     fn recall(&mut self, now: Mono, contacts: &Contacts) {
         if self.mode != Mode::Shared || now < self.empty_until.max(self.cheap_until) {
             return;
@@ -334,7 +335,8 @@ impl Division {
             return;
         };
         let may_have = |(boot, row): (&Boot, &Row)| {
-            *boot != asker && row.holds() && contacts.live(now, *boot).is_some()
+            let is_narrow = row.counted().cap < row.cost.saturating_mul(2);
+            (*boot != asker || is_narrow) && row.holds() && contacts.live(now, *boot).is_some()
         };
         if self.rows.iter().any(may_have)
             && !self.rows.values().any(|row| row.needs_share)
@@ -381,10 +383,11 @@ impl Division {
             Bound::Permits(permits) => targets::of_permits(permits, &askers),
             Bound::Rate { .. } => {
                 self.mode = self.mode.next(now, whole, &askers);
-                if self.mode.is_undivided() {
-                    Vec::new()
-                } else {
-                    targets::of_rate(self.mode.divided(whole), &askers)
+                let divided = self.mode.divided(whole);
+                match self.mode {
+                    Mode::Remote | Mode::Recalled(_) => Vec::new(),
+                    Mode::Shared => targets::of_rate(divided, &askers),
+                    Mode::UsedUp => targets::of_used_up_rate(divided, &askers),
                 }
             }
         };

@@ -18,6 +18,8 @@ const USED_UP_PERCENT: u64 = 99;
 const WANTED_PERCENT: u64 = 115;
 /// It does down to so many.
 const STILL_WANTED_PERCENT: u64 = 100;
+/// Caps with room for so many checks each run over too seldom to matter.
+const ROOMY_CHECKS: u64 = 8;
 /// No rate below so many units an hour (one a second) does: its shares would move before they had a whole unit.
 const USED_UP_PER_HOUR_MIN: u64 = 3600;
 
@@ -51,7 +53,7 @@ impl Mode {
         } else {
             WANTED_PERCENT
         };
-        let wanted = targets::sum(askers.iter().map(|asker| asker.want));
+        let wanted = self.wanted_of_shares(whole, askers);
         let rate = whole.refill.units_per_hour();
         let is_contested = rate >= USED_UP_PER_HOUR_MIN && wanted > percent(rate, least);
         if targets::is_too_small(whole.cap, askers, self == Self::Remote) {
@@ -64,6 +66,22 @@ impl Mode {
             self
         } else {
             Self::Shared
+        }
+    }
+
+    /// How much of what edges want counts towards using a rate up. Where caps are small and all checks can be round trips,
+    /// only what shares would serve well: nothing if some have room for a single check, else what is [usable](targets::usable).
+    fn wanted_of_shares(self, whole: Share, askers: &[Asker]) -> u64 {
+        let wanted = targets::sum(askers.iter().map(|asker| asker.want));
+        let costs = targets::sum(askers.iter().map(|asker| asker.cost));
+        let cap = self.divided(whole).cap;
+        let cannot_ask = |asker: &Asker| asker.needs_share || Self::are_too_many(whole, asker.cost);
+        if cap >= costs.saturating_mul(ROOMY_CHECKS) || askers.iter().any(cannot_ask) {
+            wanted
+        } else if targets::is_too_small(cap, askers, false) {
+            0
+        } else {
+            targets::usable(wanted, cap, costs)
         }
     }
 

@@ -6,6 +6,7 @@
 use crate::ids::Units;
 use crate::rate::Rate;
 use crate::share::{DIVIDE_MS, Share};
+use std::cmp::Reverse;
 
 /// The demand, in units per hour, that brings one unit between two measurements. Rarer checks come in clumps far above their
 /// mean, so in the surplus and in caps they weigh as much.
@@ -58,24 +59,65 @@ pub(super) fn is_too_small(burst: Units, askers: &[Asker], was: bool) -> bool {
 /// The parts of what is divided of a rate, one per edge that asks.
 pub(super) fn of_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
     let budget = divided.refill.units_per_hour();
-    let count = u64::try_from(askers.len()).unwrap_or(u64::MAX);
-    let least = budget.div_ceil(LEAST_PART.max(count.saturating_mul(ALL_LEAST_PART)));
+    let least = least_want(budget, askers);
     let wants: Vec<u64> = askers.iter().map(|asker| asker.want.max(least)).collect();
     let refills = with_surplus(budget, &wants, RARE);
     let costs = sum(askers.iter().map(|asker| asker.cost));
     let rest = divided.cap.saturating_sub(costs);
     let refilled = sum(refills.iter().map(|refill| RARE.max(*refill)));
-    let share = |(asker, refill): (&Asker, &u64)| match refill {
-        // What never refills is no part of a rate.
-        0 => Share::NONE,
-        refill => Share {
-            refill: Rate::per_hour_at_most(*refill),
-            cap: asker
-                .cost
-                .saturating_add(scaled(rest, RARE.max(*refill), refilled)),
-        },
+    let part = |(asker, refill): (&Asker, &u64)| {
+        let of_rest = scaled(rest, RARE.max(*refill), refilled);
+        share(*refill, asker.cost.saturating_add(of_rest))
     };
-    askers.iter().zip(&refills).map(share).collect()
+    askers.iter().zip(&refills).map(part).collect()
+}
+
+/// The parts of a rate that is used up. What runs over at one edge is lost to those that refuse, and small caps run over
+/// often (docs/decisions/0016). So the units that rounding leaves go to the smallest caps, and an edge is given only
+/// what is [`usable`] of what it wants beyond the least.
+pub(super) fn of_used_up_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
+    let mut parts = of_rate(divided, askers);
+    let left = divided
+        .cap
+        .saturating_sub(sum(parts.iter().map(|part| part.cap)));
+    let mut smallest: Vec<&mut Share> = parts.iter_mut().filter(|part| !part.is_none()).collect();
+    smallest.sort_by_key(|part| (part.cap, Reverse(part.refill)));
+    for (part, _) in smallest.into_iter().zip(0..left) {
+        part.cap = part.cap.saturating_add(1);
+    }
+    let budget = divided.refill.units_per_hour();
+    let least = least_want(budget, askers);
+    let want = |(asker, part): (&Asker, &Share)| {
+        let beyond = asker.want.saturating_sub(least);
+        least.saturating_add(usable(beyond, part.cap, asker.cost))
+    };
+    let wants: Vec<u64> = askers.iter().zip(&parts).map(want).collect();
+    let refills = with_surplus(budget, &wants, 1);
+    let shares = refills.into_iter().zip(parts);
+    shares
+        .map(|(refill, part)| share(refill, part.cap))
+        .collect()
+}
+
+/// How much of a want may be given with little running over: `n / (n + 2)` of it, where the cap has room for `n` checks.
+/// Measured for checks at random times.
+pub(super) fn usable(want: u64, cap: Units, cost: Units) -> u64 {
+    scaled(want, cap, cap.saturating_add(cost.saturating_mul(2)))
+}
+
+/// See [`LEAST_PART`].
+fn least_want(budget: u64, askers: &[Asker]) -> u64 {
+    let count = u64::try_from(askers.len()).unwrap_or(u64::MAX);
+    budget.div_ceil(LEAST_PART.max(count.saturating_mul(ALL_LEAST_PART)))
+}
+
+/// What never refills, or has no room, is no part of a rate.
+fn share(per_hour: u64, cap: Units) -> Share {
+    if per_hour == 0 || cap == 0 {
+        return Share::NONE;
+    }
+    let refill = Rate::per_hour_at_most(per_hour);
+    Share { refill, cap }
 }
 
 /// The parts of permits, one per edge that asks. Where there are fewer than edges, those served longest ago get one.
@@ -173,6 +215,23 @@ mod tests {
         check(&of(&[100_000, 300_000]), &expect!["237500+10 712500+28"]);
         // Of rare checks it matters little how rare they seem.
         check(&of(&[1000, 9000]), &expect!["475000+19 475000+19"]);
+    }
+
+    #[test]
+    fn of_a_rate_that_is_used_up_light_edges_get_room_and_less_than_would_run_over() {
+        let whole = Share {
+            refill: Rate::per_hour(36_000).unwrap(),
+            cap: 10,
+        };
+        let (divided, askers) = (Mode::UsedUp.divided(whole), askers(&[80_000, 4000, 4000]));
+        check(
+            &of_rate(divided, &askers),
+            &expect!["27640+3 4000+2 4000+2"],
+        );
+        check(
+            &of_used_up_rate(divided, &askers),
+            &expect!["30556+3 2542+3 2542+3"],
+        );
     }
 
     #[test]

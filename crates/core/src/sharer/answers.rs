@@ -156,8 +156,8 @@ impl<C: Cell> Sharer<C> {
             let is_of_permits = row.as_ref().is_some_and(|row| row.cell.in_use().is_some());
             let answers = row.as_ref().is_some_and(|row| row.pace.were_answered(now));
             let was_asked = row.as_ref().is_some_and(|row| row.pace.was_asked(ask));
-            // Beside a share the issuer has little to give, however near it is.
-            if let Some(row) = row.filter(|row| !row.holds(now)) {
+            // Beside a share, or where it refuses, the issuer has little to give, however near it is.
+            if let Some(row) = row.filter(|row| !row.holds(now) && !row.pace.were_refused(now)) {
                 row.note_unserved(now);
             }
             let end = if is_there && (is_of_permits || answers) && !was_asked {

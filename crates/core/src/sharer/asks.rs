@@ -213,6 +213,11 @@ impl Pace {
             .is_some_and(|at| now.since_ms(at) <= ASK_TTL_MS)
     }
 
+    /// Whether the issuer has lately had too little for one.
+    pub(super) fn were_refused(&self, now: Mono) -> bool {
+        self.refused.cost > 0 && now < self.refused.until.plus_ms(REFUSAL_MS)
+    }
+
     /// A check has ended.
     pub(super) fn note_end(&mut self, number: AskNo, end: AskEnd) {
         self.asked.retain(|asked| *asked != number);

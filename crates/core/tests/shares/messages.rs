@@ -26,10 +26,11 @@ fn measure(accounts: u32, per_second: u64, wants: &[u64]) -> (f64, f64) {
 }
 
 /// Rates a second and what each edge wants of them, where no check waits for the issuer: with much room, or far overdrawn.
-const FLAT: [(u64, &[u64]); 5] = [
+const FLAT: [(u64, &[u64]); 6] = [
     (100, &[10]),
     (100, &[10, 10, 10]),
     (10, &[20]),
+    (10, &[20, 1, 1]),
     (30, &[20, 20, 20]),
     (100, &[90, 60, 20]),
 ];
@@ -56,15 +57,15 @@ fn figures_of_messages_stay_flat_over_thousands_of_rates() {
     // A tenth of all accounts moves on each beat.
     let (messages, used) = measure(ACCOUNTS, 30, &[50, 20, 5]);
     assert!(messages <= 4.0 && used >= 92.0);
-    println!("These miss 4 messages or 92 %, and are not judged (docs/decisions/0016):");
+    println!("Checks ask here, so only what passes is judged (docs/decisions/0016):");
     for (rate, wants) in [
-        (10, [20, 1, 1]),
         (100, [30, 10, 5]),
         (30, [12, 12, 12]),
         (10, [1, 1, 1]),
         (40, [10, 10, 10]),
         (33, [10, 10, 10]),
     ] {
-        measure(ACCOUNTS, rate, &wants);
+        let (_, used) = measure(ACCOUNTS, rate, &wants);
+        assert!(used >= 92.0);
     }
 }

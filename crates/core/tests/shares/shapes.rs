@@ -139,3 +139,58 @@ fn figures_of_a_light_edge_beside_one_that_presses() {
     }
     assert!(used >= 92.0);
 }
+
+/// What passes of 20 rates with so many units a second and this burst, in percent of what one bucket lets. All edges but the
+/// first get their checks in batches of so many.
+fn pressed((per_second, burst): (u64, u64), wants: &[u64], batch: u64) -> f64 {
+    let checks = |edge: usize, _, chance: &mut Chance| {
+        let batch = if edge == 0 { 1 } else { batch };
+        batch * at_random(chance, wants[edge] * 3600 / batch)
+    };
+    let traffic = Traffic {
+        accounts: 20,
+        edges: wants.len(),
+        seconds: 100,
+        ..traffic(per_second * 60, burst, &checks)
+    };
+    let name = format!("{wants:?} of {per_second}/s, burst {burst}, batches of {batch}");
+    let (used, tallies) = measure(&name, &traffic);
+    // One bucket lets the same part pass at every edge. The lighter ones have four fifths of that at least.
+    for light in &tallies[1..] {
+        let of_one_bucket = light.wanted * per_second / wants.iter().sum::<u64>();
+        assert!(light.passed * 5 >= of_one_bucket * 4, "{name}");
+    }
+    used
+}
+
+#[test]
+fn figures_of_small_bursts_that_are_pressed() {
+    let used = [
+        ((10, 10), &[20, 1, 1][..]),
+        ((10, 10), &[20, 3, 3]),
+        ((10, 10), &[20, 2, 2, 2]),
+        ((10, 10), &[20, 1, 1, 1, 1]),
+        ((10, 10), &[5, 5, 5]),
+        ((10, 20), &[8, 2, 2]),
+        ((10, 20), &[20, 1, 1, 1, 1, 1, 1]),
+        ((10, 6), &[20, 1, 1]),
+        ((10, 2), &[15]),
+        ((10, 3), &[15]),
+        ((10, 4), &[8, 8]),
+        ((10, 5), &[8, 8]),
+        ((10, 10), &[4, 4, 4]),
+        ((10, 10), &[8, 2, 2]),
+        ((100, 10), &[40, 40, 40]),
+        ((100, 10), &[200, 20, 20]),
+        ((100, 20), &[80, 20, 20]),
+    ]
+    .map(|(limit, wants)| pressed(limit, wants, 1));
+    assert!(used.iter().all(|used| *used >= 92.0));
+}
+
+/// Between two batches the cap of a light edge runs over. The bounds are what was reached, and miss the goal of 92 %.
+#[test]
+fn figures_of_batches_at_light_edges_beside_one_that_presses() {
+    assert!(pressed((10, 10), &[20, 1, 1], 3) >= 90.0);
+    assert!(pressed((100, 100), &[200, 20, 20], 10) >= 86.0);
+}
