@@ -53,6 +53,17 @@ pub struct Caller {
     pub address: Option<Arc<str>>,
 }
 
+impl Caller {
+    /// The n-th of users who come once each.
+    #[must_use]
+    pub fn user(n: u32) -> Self {
+        Self {
+            user: Some(Arc::from(format!("user-{n}"))),
+            address: None,
+        }
+    }
+}
+
 /// One client at one edge.
 pub struct Asker {
     number: u32,

@@ -41,6 +41,9 @@ const PACE: u64 = 200;
 /// How many units it may use at once after a pause.
 const BURST: u64 = 100;
 
+/// The rate and the burst of [`Apart::slow`]: a bucket that began empty would refuse for minutes.
+const SLOW: (&str, u64) = ("10/h", 3);
+
 /// The moment in ledger time at which a day ends in every run, in seconds since 1970: the nodes' clocks are set by it.
 pub const MIDNIGHT_S: i64 = 1_893_456_000;
 
@@ -96,6 +99,8 @@ enum Terms {
     Plain,
     /// The customer has a rate as well.
     Paced,
+    /// Every user has a rate of [`SLOW`].
+    Slow,
     /// The quota is one per day.
     Daily,
     /// While no node answers, checks go on with the units that the edge holds.
@@ -110,7 +115,7 @@ impl Terms {
     /// What the quota says of outages.
     fn on_unavailable(self) -> &'static str {
         match self {
-            Self::Plain | Self::Paced | Self::Daily => "deny",
+            Self::Plain | Self::Paced | Self::Slow | Self::Daily => "deny",
             Self::Emergency => "emergency",
             Self::EachUser | Self::EachAddress => "allow",
         }
@@ -121,7 +126,7 @@ impl Terms {
         match self {
             Self::Plain | Self::Daily | Self::Emergency => None,
             Self::Paced => Some("customer"),
-            Self::EachUser => Some("user"),
+            Self::Slow | Self::EachUser => Some("user"),
             Self::EachAddress => Some("ip"),
         }
     }
@@ -178,6 +183,8 @@ struct Group {
 pub struct Apart {
     /// Has a rate: [`PACE`] and [`BURST`].
     pub paced: usize,
+    /// Tells its users apart, each by a slow rate.
+    pub slow: usize,
     /// Has a small quota, every day again.
     pub daily: usize,
     /// Goes on with what edges hold while no node answers.
@@ -315,6 +322,7 @@ impl Workload {
             users: apart("users", Terms::EachUser),
             addresses: apart("addresses", Terms::EachAddress),
             daily: apart("daily", Terms::Daily),
+            slow: apart("slow", Terms::Slow),
         };
         let from = this.parties.len();
         for n in 0..fresh {
@@ -536,11 +544,15 @@ fn plan(id: &str, limits: Limits) -> String {
     let mut text = format!("[[plan]]\nid = \"{id}\"\n");
     let on_unavailable = limits.terms.on_unavailable();
     if let Some(per) = limits.terms.rate_per() {
+        let (rate, burst) = match limits.terms {
+            Terms::Slow => (SLOW.0.to_owned(), SLOW.1),
+            _ => (format!("{PACE}/s"), BURST),
+        };
         // Writing to a String cannot fail.
         let _ = write!(
             text,
             "[[plan.limit]]\nname = \"pace\"\nmeter = \"requests\"\nper = \"{per}\"\n\
-             rate = \"{PACE}/s\"\nburst = {BURST}\non_unavailable = \"{on_unavailable}\"\n"
+             rate = \"{rate}\"\nburst = {burst}\non_unavailable = \"{on_unavailable}\"\n"
         );
     }
     let (window, _) = limits.terms.windows();

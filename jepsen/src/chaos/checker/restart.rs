@@ -16,7 +16,14 @@ fn failed(outcome: Outcome) -> bool {
     }
 }
 
-/// Every check that was under way between the first SIGTERM and the last node's return.
+/// The checks that were under way between the first SIGTERM and the last node's return.
+fn during(history: &[Operation], (from_us, to_us): (u64, u64)) -> impl Iterator<Item = &Operation> {
+    history
+        .iter()
+        .filter(move |o| o.complete_us >= from_us && o.invoke_us <= to_us)
+}
+
+/// Every check during the restarts has a decision.
 #[must_use]
 pub fn nothing_failed(
     subjects: &[Subject],
@@ -25,11 +32,8 @@ pub fn nothing_failed(
     restarts: u64,
 ) -> Finding {
     let mut finding = Finding::new("planned restarts of all nodes, one by one, fail no request");
-    let during = history
-        .iter()
-        .filter(|o| o.complete_us >= from_us && o.invoke_us <= to_us);
     let (mut count, mut longest_us) = (0_u64, 0);
-    for check in during {
+    for check in during(history, (from_us, to_us)) {
         count += 1;
         let took_us = check.complete_us - check.invoke_us;
         longest_us = longest_us.max(took_us);
@@ -53,6 +57,29 @@ pub fn nothing_failed(
         to_us.saturating_sub(from_us) / 1_000_000,
         longest_us / 1_000
     );
+    finding
+}
+
+/// Each check of `subject` is the first of another user, so its rate has no reason to refuse it.
+#[must_use]
+pub fn newcomers_pass(history: &[Operation], subject: usize, restarts: (u64, u64)) -> Finding {
+    let mut finding = Finding::new("planned restarts refuse no new user of a slow rate");
+    let mut count = 0_u64;
+    for check in during(history, restarts).filter(|o| o.subject as usize == subject) {
+        count += 1;
+        if check.outcome != Outcome::Ok {
+            finding.violation(format!(
+                "at edge-{}, {} ms after the first SIGTERM: {:?}",
+                check.edge,
+                check.invoke_us.saturating_sub(restarts.0) / 1_000,
+                check.outcome
+            ));
+        }
+    }
+    if count == 0 {
+        finding.violation("none came meanwhile".to_owned());
+    }
+    finding.measured = format!("{} refused of {count} (goal: 0)", finding.violated);
     finding
 }
 
@@ -97,6 +124,26 @@ mod tests {
         for reason in ["quota_exceeded", "rate_limited", "credential_revoked"] {
             assert_eq!(judged(Outcome::refused(reason), 1_200).violated, 0);
         }
+    }
+
+    #[test]
+    fn a_new_user_whom_a_rate_refuses_is_seen() {
+        let judged = |subject, outcome| {
+            let check = Operation {
+                client: 1,
+                edge: 2,
+                subject,
+                cost: 1,
+                invoke_us: 5 * MS,
+                complete_us: 6 * MS,
+                outcome,
+            };
+            newcomers_pass(&[check], 7, (0, 10 * MS)).violations
+        };
+        let limited = Outcome::refused("rate_limited");
+        assert!(judged(7, Outcome::Ok).is_empty());
+        assert!(judged(7, limited)[0].starts_with("at edge-2, 5 ms after"));
+        assert_eq!(judged(8, limited), ["none came meanwhile"]);
     }
 
     #[test]

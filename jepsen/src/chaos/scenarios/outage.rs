@@ -70,7 +70,7 @@ pub async fn outage(mut options: Options, time: Duration) -> Result<Verdict, Fai
             apart.users,
             CROWD_PER_EDGE,
             CROWD_PAUSE,
-            user,
+            Caller::user,
         ),
         Load::of(
             &run.recorder,
@@ -186,13 +186,6 @@ async fn look(run: &mut Run, samples: &mut Vec<Sample>) -> Result<(), Failure> {
     }
     tokio::time::sleep(LOOK_EVERY).await;
     Ok(())
-}
-
-fn user(n: u32) -> Caller {
-    Caller {
-        user: Some(Arc::from(format!("user-{n}"))),
-        address: None,
-    }
 }
 
 fn address(n: u32) -> Caller {

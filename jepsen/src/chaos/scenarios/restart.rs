@@ -1,18 +1,23 @@
 //! Planned restarts of all nodes, one after another, as an operator upgrades a cluster.
 
 use super::super::checker::pace::rate_is_used;
-use super::super::checker::restart::nothing_failed;
+use super::super::checker::restart::{newcomers_pass, nothing_failed};
 use super::super::checker::usable::used_before_refused;
+use super::super::clients::{Caller, Load};
 use super::super::cluster::until;
 use super::super::nemesis::PROBE_CUSTOMERS;
 use super::super::run::{Options, Run, SLOTS, Verdict};
 use super::{WARM_UP, hot, pressing, raised};
 use std::sync::Arc;
+use std::time::Duration;
 use tollgate::local_cluster::NODES;
 use tollgate::output::Failure;
 
 /// Connections to each edge that come faster than a rate allows: together they ask for several times as much.
 const PRESSING_PER_EDGE: usize = 4;
+
+/// Between two new users of a slow rate at each edge: no move of a slot goes by without one.
+const NEWCOMER_PAUSE: Duration = Duration::from_millis(20);
 
 /// Slots that each node issues while all run, at least.
 const PART: u64 = SLOTS / NODES as u64;
@@ -24,8 +29,9 @@ const PART: u64 = SLOTS / NODES as u64;
 pub async fn restart(mut options: Options, rounds: u64) -> Result<Verdict, Failure> {
     options.fresh = 2 * PROBE_CUSTOMERS;
     let mut run = Run::start(options).await?;
-    let paced = run.recorder.workload.apart.paced;
-    let pressing = pressing(&run, paced, PRESSING_PER_EDGE);
+    let apart = run.recorder.workload.apart;
+    let pressing = pressing(&run, apart.paced, PRESSING_PER_EDGE);
+    let newcomers = Load::of(&run.recorder, apart.slow, 1, NEWCOMER_PAUSE, Caller::user);
     tokio::time::sleep(WARM_UP).await;
     let from_us = run.recorder.now_us();
     for _ in 0..rounds {
@@ -35,6 +41,7 @@ pub async fn restart(mut options: Options, rounds: u64) -> Result<Verdict, Failu
     }
     let to_us = run.nemesis.did("all nodes were restarted".to_owned());
     pressing.stop().await;
+    newcomers.stop().await;
     let (hot, raised) = (hot(&run), raised(&run));
     let recorder = Arc::clone(&run.recorder);
     let mut verdict = run.finish(vec![hot], 0).await?;
@@ -43,6 +50,7 @@ pub async fn restart(mut options: Options, rounds: u64) -> Result<Verdict, Failu
     let restarts = rounds * NODES as u64;
     let mut findings = vec![
         nothing_failed(&subjects, &history, (from_us, to_us), restarts),
+        newcomers_pass(&history, apart.slow, (from_us, to_us)),
         used_before_refused(&subjects, &workload.accounts, &raised, &history),
     ];
     for rate in workload.rates() {
