@@ -4,6 +4,7 @@
 //! tests) the copies get free ones.
 
 use crate::process::{Exit, Process, Said, get, run, until};
+use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::SocketAddr;
@@ -49,6 +50,8 @@ pub(crate) struct Cluster {
     layout: Layout,
     nodes: Vec<Process>,
     edge: Option<Process>,
+    /// Seconds that the clocks are ahead of nodes started from now on.
+    pub(crate) clocks_ahead: u64,
     /// Port in the files to the port used.
     ports: BTreeMap<u16, u16>,
     _ports_held: Ports,
@@ -124,6 +127,7 @@ impl Cluster {
             layout,
             nodes: Vec::new(),
             edge: None,
+            clocks_ahead: 0,
             ports,
             _ports_held: held,
         }
@@ -147,7 +151,8 @@ impl Cluster {
     }
 
     pub(crate) fn start_node(&mut self, node: usize) {
-        let process = Process::start(self.dir.path(), "server", &self.layout.node_file(node));
+        let (file, ahead) = (self.layout.node_file(node), self.clocks_ahead.to_string());
+        let process = Process::start(self.dir.path(), "server", &file, &["--clock-ahead", &ahead]);
         self.nodes.push(process);
     }
 
@@ -181,7 +186,7 @@ impl Cluster {
     }
 
     pub(crate) fn start_edge(&mut self) {
-        let mut edge = Process::start(self.dir.path(), "edge", &self.layout.file("edge.toml"));
+        let mut edge = Process::start(self.dir.path(), "edge", &self.layout.file("edge.toml"), &[]);
         let address = self.edge_address();
         until("the edge to be ready", || {
             edge.must_run();
@@ -193,6 +198,10 @@ impl Cluster {
     /// Ends the edge as a crash does.
     pub(crate) fn lose_edge(&mut self) {
         drop(self.edge.take().unwrap());
+    }
+
+    pub(crate) fn signal_edge(&self, signal: Signal) {
+        self.edge.as_ref().unwrap().signal(signal);
     }
 
     /// The next start of the edge opens another session.

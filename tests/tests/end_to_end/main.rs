@@ -2,7 +2,7 @@
 //!
 //! Owns: nothing of the product; it sees what a user sees: files, commands, HTTP. Waits only for conditions, each with a
 //! bound that nothing but a hang meets. Parts: [`cluster`] (the files of `cluster/`, started), [`process`] (commands and
-//! HTTP), and the tests: here the good way, in [`badinput`] what is wrong.
+//! HTTP), and the tests: here the good way, in [`badinput`] what is wrong, in [`late`] what comes late.
 
 #![allow(
     clippy::unwrap_used,
@@ -12,6 +12,7 @@
 
 mod badinput;
 mod cluster;
+mod late;
 mod process;
 
 use cluster::Cluster;

@@ -1,5 +1,6 @@
 //! Commands of the binary, processes of it, and HTTP as plain as a client can speak it.
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fmt;
 use std::fs::File;
@@ -116,11 +117,12 @@ pub(crate) struct Process {
 
 impl Process {
     /// Starts it; what it prints goes to a file beside its configuration.
-    pub(crate) fn start(dir: &Path, command: &str, config: &str) -> Self {
+    pub(crate) fn start(dir: &Path, command: &str, config: &str, more: &[&str]) -> Self {
         let log = dir.join(format!("{config}.log"));
         let out = File::create(&log).unwrap();
         let child = Command::new(PROGRAM)
             .args([command, "--config", config])
+            .args(more)
             .current_dir(dir)
             .env_remove("TOLLGATE_LOG")
             .stdin(Stdio::null())
@@ -139,10 +141,13 @@ impl Process {
         }
     }
 
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
     /// Asks it to end; fails unless it does, cleanly.
     pub(crate) fn stop(mut self) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+        self.signal(Signal::TERM);
         let status = until(&format!("the end of {}", self.name), || {
             self.child.try_wait().unwrap()
         });
