@@ -35,6 +35,17 @@ pub struct Standing {
     pub committed_index: u64,
 }
 
+/// How far the newest snapshot has come that a leader sent to this process; all 0 before the first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transfer {
+    /// Bytes that are here.
+    pub received: u64,
+    /// Bytes in all.
+    pub bytes: u64,
+    /// Whether it is still coming, or being installed.
+    pub is_under_way: bool,
+}
+
 /// Answer of the leader to a confirmation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Confirmed {
@@ -95,6 +106,11 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Follows the index of the last entry applied here.
     fn applied(&self) -> watch::Receiver<Option<u64>>;
+
+    /// See [`Transfer`].
+    fn transfer(&self) -> Transfer {
+        Transfer::default()
+    }
 }
 
 /// Proposes commands and reads their replies. Clones share the way to the log.

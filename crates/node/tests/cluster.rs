@@ -318,6 +318,12 @@ async fn a_node_that_was_away_too_long_gets_a_snapshot() {
     // The entries up to there are nowhere any more: they came as a snapshot.
     let (_, snapshot) = cluster.purged_and_snapshot(away);
     assert!(snapshot >= Some(behind), "{snapshot:?} after {behind}");
+    let transfer = || cluster.node(away).raft.transfer();
+    let came = until("it is no longer under way", || {
+        Some(transfer()).filter(|came| !came.is_under_way)
+    })
+    .await;
+    assert!(came.bytes > 3000 && came.received == came.bytes, "{came:?}");
     // What was installed is what a restart finds.
     cluster.down(away).await;
     cluster.up(away).await;

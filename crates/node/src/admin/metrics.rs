@@ -67,6 +67,17 @@ fn raft(page: &mut Page, view: &View) {
         "Index of the last applied entry.",
         applied,
     );
+    let transfer = view.consensus.transfer();
+    page.gauge(
+        "tollgate_raft_snapshot_bytes",
+        "Size of the newest snapshot that a leader began to send here.",
+        transfer.bytes,
+    );
+    page.gauge(
+        "tollgate_raft_snapshot_received_bytes",
+        "How much of it has come.",
+        transfer.received,
+    );
     let flushes = view.store.flush_counts();
     page.counter(
         "tollgate_log_syncs_total",

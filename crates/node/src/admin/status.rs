@@ -17,6 +17,7 @@ use tollgate_core::message::Route;
 pub(super) async fn status(State(view): State<Arc<View>>) -> Json<Value> {
     let standing = view.consensus.standing().borrow().clone();
     let applied = *view.consensus.applied().borrow();
+    let transfer = view.consensus.transfer();
     let service = view.serving.borrow().clone();
     let (free, total) = disk(&view);
     let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
@@ -41,6 +42,11 @@ pub(super) async fn status(State(view): State<Arc<View>>) -> Json<Value> {
         "last_index": standing.last_index,
         "committed": standing.committed_index,
         "applied": applied.unwrap_or(0),
+        "snapshot": {
+            "received_bytes": transfer.received,
+            "bytes": transfer.bytes,
+            "under_way": transfer.is_under_way,
+        },
         "ledger_index": ledger.index(),
         "ledger_time_ms": ledger.time().0,
         "revision": ledger.catalog().revision().to_string(),

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use openraft::ReadPolicy;
 use serde_bytes::ByteBuf;
+use tokio::sync::watch;
 use tollgate_core::ids::NodeId;
 use tollgate_wire::frame::{COALESCE_MAX, Class};
 use tollgate_wire::quic::{Accepted, CloseCode, Connection, Framed};
@@ -24,7 +25,7 @@ use super::progress::Progress;
 use super::proposer::Queue;
 use super::quic::{NUMBER_BYTES, SNAPSHOT_PIECE_BYTES, take_number};
 use super::types::{Raft, Snapshot, Vote};
-use crate::consensus::OnConfirm;
+use crate::consensus::{OnConfirm, Transfer};
 use crate::storage::{SnapshotFile, StoreError};
 
 /// Calls of one stream that are being answered at a time; more wait in the stream.
@@ -49,6 +50,7 @@ pub struct Inbound {
     pub(crate) queue: Queue,
     pub(crate) hooks: Hooks,
     pub(crate) incoming: IncomingPath,
+    pub(crate) transfer: watch::Sender<Transfer>,
 }
 
 impl Inbound {
@@ -216,7 +218,7 @@ impl Inbound {
         if start.bytes > SNAPSHOT_BYTES_MAX {
             return Err(format!("protocol: a snapshot of {} bytes", start.bytes));
         }
-        let mut progress = Progress::begin(Instant::now(), start.bytes);
+        let mut progress = Progress::begin(Instant::now(), start.bytes, &self.transfer);
         tracing::info!(from = peer, bytes = start.bytes, "a snapshot comes");
         let path = (self.incoming)();
         let mut part = Part::create(path).map_err(|error| error.to_string())?;
@@ -241,7 +243,7 @@ impl Inbound {
             }
         }
         let installed = self.install(part, start).await;
-        let took = progress.took(Instant::now());
+        let took = progress.end(Instant::now());
         tracing::info!(
             from = peer,
             ?took,

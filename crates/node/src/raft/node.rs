@@ -24,7 +24,9 @@ use super::proposer::{self, Leader, Proposer, Queue};
 use super::settings::{Settings, SettingsError};
 use super::transport::{Peer, Transport};
 use super::types::{Raft, TypeConfig};
-use crate::consensus::{ConfirmError, Confirmed, Consensus, OnConfirm, ProposeError, Standing};
+use crate::consensus::{
+    ConfirmError, Confirmed, Consensus, OnConfirm, ProposeError, Standing, Transfer,
+};
 use crate::fatal;
 use crate::storage::Store;
 
@@ -134,6 +136,7 @@ impl RaftNode {
                 queue: queue.clone(),
                 hooks,
                 incoming: Arc::new(move || store.incoming_path()),
+                transfer: watch::Sender::default(),
             };
             let shared = Shared {
                 own,
@@ -310,6 +313,10 @@ impl Consensus for RaftNode {
 
     fn applied(&self) -> watch::Receiver<Option<u64>> {
         self.shared.applied.clone()
+    }
+
+    fn transfer(&self) -> Transfer {
+        *self.shared.inbound.transfer.borrow()
     }
 }
 

@@ -1,42 +1,60 @@
-//! [`Progress`]: how far a snapshot has come, for the log.
+//! [`Progress`]: how far a snapshot has come, for status, metrics and the log.
 //!
-//! Owns how often that is said. A snapshot of millions of accounts takes minutes, and until it is there the node that
-//! waits for it serves nothing: whoever looks at its log should see that it moves.
+//! Owns how often the log says it. A snapshot of millions of accounts takes minutes, and until it is there the node that
+//! waits for it serves nothing: whoever looks at it should see that it moves.
 
+use crate::consensus::Transfer;
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 /// Between two lines about one snapshot.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// See the module's text.
-pub(super) struct Progress {
+/// See the module's text. Its snapshot is under way until it is dropped, whether that came whole or not.
+pub(super) struct Progress<'a> {
     began: Instant,
     told: Instant,
     bytes: u64,
+    shown: &'a watch::Sender<Transfer>,
 }
 
-impl Progress {
+impl<'a> Progress<'a> {
     /// One of so many bytes begins.
-    pub(super) fn begin(now: Instant, bytes: u64) -> Self {
-        Self {
+    pub(super) fn begin(now: Instant, bytes: u64, shown: &'a watch::Sender<Transfer>) -> Self {
+        let mut progress = Self {
             began: now,
             told: now,
             bytes,
-        }
+            shown,
+        };
+        progress.at(now, 0);
+        progress
     }
 
-    /// So many bytes are there; answers how many percent that is, if it is to be said now.
-    pub(super) fn at(&mut self, now: Instant, bytes: u64) -> Option<u64> {
+    /// So many bytes are there; answers how many percent that is, if the log is to say it now.
+    pub(super) fn at(&mut self, now: Instant, received: u64) -> Option<u64> {
+        // All of it each time: a stream that its sender gave up may end only while the next one comes.
+        self.shown.send_replace(Transfer {
+            received,
+            bytes: self.bytes,
+            is_under_way: true,
+        });
         if now.duration_since(self.told) < EVERY {
             return None;
         }
         self.told = now;
-        bytes.saturating_mul(100).checked_div(self.bytes)
+        received.saturating_mul(100).checked_div(self.bytes)
     }
 
-    /// How long it has taken.
-    pub(super) fn took(&self, now: Instant) -> Duration {
+    /// Answers how long it has taken.
+    pub(super) fn end(self, now: Instant) -> Duration {
         now.duration_since(self.began)
+    }
+}
+
+impl Drop for Progress<'_> {
+    fn drop(&mut self) {
+        self.shown.send_modify(|shown| shown.is_under_way = false);
     }
 }
 
@@ -46,13 +64,29 @@ mod tests {
 
     #[test]
     fn it_is_told_every_few_seconds_and_not_for_every_piece() {
-        let began = Instant::now();
-        let mut progress = Progress::begin(began, 2000);
+        let (began, shown) = (Instant::now(), watch::Sender::default());
+        let mut progress = Progress::begin(began, 2000, &shown);
         let at = |ms| began + Duration::from_millis(ms);
         assert_eq!(progress.at(at(4999), 900), None);
         assert_eq!(progress.at(at(5000), 1000), Some(50));
         assert_eq!(progress.at(at(9999), 1990), None);
         assert_eq!(progress.at(at(10_000), 2000), Some(100));
-        assert_eq!(progress.took(at(10_000)), Duration::from_secs(10));
+        assert_eq!(progress.end(at(10_000)), Duration::from_secs(10));
+    }
+
+    #[test]
+    fn every_piece_shows_and_one_that_breaks_off_is_no_longer_under_way() {
+        let (now, shown) = (Instant::now(), watch::Sender::default());
+        let of_2000 = |received, is_under_way| Transfer {
+            received,
+            bytes: 2000,
+            is_under_way,
+        };
+        let mut progress = Progress::begin(now, 2000, &shown);
+        assert_eq!(*shown.borrow(), of_2000(0, true));
+        progress.at(now, 900);
+        assert_eq!(*shown.borrow(), of_2000(900, true));
+        drop(progress);
+        assert_eq!(*shown.borrow(), of_2000(900, false));
     }
 }

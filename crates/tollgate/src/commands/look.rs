@@ -254,6 +254,17 @@ fn people(nodes: &[Value]) -> String {
             number(slots.unwrap_or(0))
         ));
     }
+    for node in nodes
+        .iter()
+        .filter(|node| node["snapshot"]["under_way"] == true)
+    {
+        out.push_str(&format!(
+            "\nnode {} is catching up by a snapshot: {} of {} bytes are there",
+            node["node"],
+            text(&node["snapshot"], "received_bytes"),
+            text(&node["snapshot"], "bytes"),
+        ));
+    }
     for (name, count) in first["alarms"].as_object().into_iter().flatten() {
         if count.as_u64().unwrap_or(0) > 0 {
             out.push_str(&format!("\nalarm {name}: {count}"));
@@ -274,6 +285,19 @@ mod tests {
             "cluster": "demo", "node": 1, "address": "n1:7200", "role": "leader", "unowned": 0,
             "voters": [1, 2, 3], "members": members, "confirmed_age_ms": confirmed_age_ms,
         })
+    }
+
+    #[test]
+    fn a_status_says_how_far_a_snapshot_has_come_while_it_is_under_way() {
+        let status = |under_way: bool| {
+            let mut node = node(None);
+            node["snapshot"] =
+                json!({ "received_bytes": 900, "bytes": 2000, "under_way": under_way });
+            people(&[node])
+        };
+        let line = "\nnode 1 is catching up by a snapshot: 900 of 2,000 bytes are there";
+        assert!(status(true).contains(line), "{}", status(true));
+        assert!(!status(false).contains("snapshot"));
     }
 
     #[test]
