@@ -70,7 +70,7 @@ pub(crate) fn run(step: &Step, extra: &[String], shown: &mut dyn Write) -> Outco
             .collect();
         let (name, program) = (step.name, step.program);
         writeln!(shown, "\n== {name}: {env}{program} {}", arguments.join(" "))?;
-        watch(&mut command(step, &arguments), &mut tests, shown)
+        watch(&mut command(step, &arguments)?, &mut tests, shown)
     });
     let failure = match ran {
         Err(error) => Some(format!("{} could not be run: {error}", step.program)),
@@ -96,14 +96,19 @@ fn arguments(step: &Step, extra: &[String]) -> io::Result<Vec<String>> {
     let own = own
         .iter()
         .filter(|arg| !(names_package && ["--workspace", "--features", CHAOS].contains(*arg)));
-    let after = after.iter().map(|arg| match *arg {
-        CONTENT => Ok(content()?.to_string()),
-        other => Ok(other.to_owned()),
-    });
+    let after = after.iter().map(|arg| filled_in(arg));
     own.map(|arg| Ok((*arg).to_owned()))
         .chain(extra.iter().cloned().map(Ok))
         .chain(after)
         .collect()
+}
+
+/// An argument or the value of a variable, as the command gets it.
+fn filled_in(word: &str) -> io::Result<String> {
+    match word {
+        CONTENT => Ok(content()?.to_string()),
+        other => Ok(other.to_owned()),
+    }
 }
 
 /// A number made from the first digits of the committed tree's hash.
@@ -122,7 +127,7 @@ fn content() -> io::Result<u64> {
     })
 }
 
-fn command(step: &Step, arguments: &[String]) -> Command {
+fn command(step: &Step, arguments: &[String]) -> io::Result<Command> {
     let program = match step.program {
         "cargo" => std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()),
         other => other.into(),
@@ -141,8 +146,10 @@ fn command(step: &Step, arguments: &[String]) -> Command {
             command.env_remove(&name);
         }
     }
-    command.envs(step.env.iter().copied());
-    command
+    for (name, value) in step.env {
+        command.env(name, filled_in(value)?);
+    }
+    Ok(command)
 }
 
 /// The workspace's root, two folders above this package.

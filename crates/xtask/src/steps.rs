@@ -31,7 +31,7 @@ pub(crate) enum Success {
 /// The runner on real processes sees the whole product; without this, the simulator is built without it.
 pub(crate) const CHAOS: &str = "tollgate-jepsen/chaos";
 
-/// Among arguments: a number that only this content of the repository has. It is checked alike every time, whichever commit
+/// Among arguments, or as the value of a variable: a number that only this content of the repository has. It is checked alike every time, whichever commit
 /// has it.
 pub(crate) const CONTENT: &str = "{content}";
 
@@ -150,6 +150,25 @@ pub(crate) const CI: &[Step] = &[
         name: "fresh",
         shows: "3,000 seeds more that no content of this repository had before; what they find becomes a test",
         args: sim!["run", "--seeds", "3000", "--from", CONTENT],
+        ..CARGO
+    },
+    Step {
+        name: "fresh-models",
+        shows: "such seeds for the two random models of shares, and for real Raft on our storage",
+        args: &[
+            "test",
+            "--workspace",
+            "--test",
+            "shares",
+            "--test",
+            "seeded_faults",
+            "--",
+            "no_trouble_lets",
+            "no_order_of_moves",
+            "no_seed_breaks",
+        ],
+        env: &[("FIRST_SEED", CONTENT)],
+        success: Success::RanTests,
         ..CARGO
     },
     Step {

@@ -29,12 +29,14 @@ mod world;
 
 use std::ops::Range;
 
-/// Seeds of each run of the tests; `SHARE_SEEDS=from..to` runs others, `SHARE_TRACE=1` tells what happens in them.
+/// Seeds of each run of the tests; `FIRST_SEED=n` runs as many from there, `SHARE_SEEDS=from..to` any others, and
+/// `SHARE_TRACE=1` tells what happens in them.
 const SEEDS: Range<u64> = 0..1000;
 
 fn seeds() -> Range<u64> {
     let Ok(range) = std::env::var("SHARE_SEEDS") else {
-        return SEEDS;
+        let first = std::env::var("FIRST_SEED").map_or(0, |first| first.parse().unwrap());
+        return first + SEEDS.start..first + SEEDS.end;
     };
     let (from, to) = range.split_once("..").unwrap();
     from.parse().unwrap()..to.parse().unwrap()

@@ -38,7 +38,7 @@ use std::sync::OnceLock;
 
 use run::Run;
 
-/// Seeds of a normal test run.
+/// Seeds of a normal test run; `FIRST_SEED=n` plays as many from there.
 const SEEDS: RangeInclusive<u64> = 1..=5;
 
 /// Tells a child its seed; the layer reads it, too.
@@ -116,7 +116,8 @@ fn must_pass(seed: u64) -> String {
 
 fn seeds() -> RangeInclusive<u64> {
     let Ok(wanted) = std::env::var("SEEDS") else {
-        return SEEDS;
+        let first = std::env::var("FIRST_SEED").map(|first| first.parse().unwrap());
+        return first.map_or(SEEDS, |first| first..=first + SEEDS.end() - SEEDS.start());
     };
     let ends = wanted.split_once("..=");
     let ends = ends.and_then(|(from, to)| Some((from.parse().ok()?, to.parse().ok()?)));
