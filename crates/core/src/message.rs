@@ -525,6 +525,8 @@ pub struct DemandLine {
     pub demand: u64,
     /// The largest single check that lacked units; at least 1.
     pub cost: Units,
+    /// Units that its checks want at one moment, as in a batch; at least 1.
+    pub clump: Units,
     /// Checks wait for what the issuer makes of this: it is not to be left to the next beat.
     pub urgent: bool,
     /// Checks have been refused for seconds.

@@ -373,6 +373,7 @@ impl Division {
         let asker = |row: &Row| Asker {
             want: row.want(now),
             cost: row.cost,
+            clump: row.clump.max(row.cost),
             served: row.turn(now),
             pressed: row.pressed,
             needs_share: row.needs_share,

@@ -52,6 +52,8 @@ pub(super) struct Row {
     pub(super) needs_share: bool,
     /// The largest single check.
     pub(super) cost: Units,
+    /// Units that its checks want at one moment.
+    pub(super) clump: Units,
     heard_at: Mono,
     /// Its place among those served, 0 before the first time, and when that was.
     served: u64,
@@ -82,6 +84,7 @@ impl Row {
         self.pressed = line.pressed;
         self.needs_share = line.needs_share;
         self.cost = cost;
+        self.clump = line.clump;
         if line.void {
             if self.held.rev <= line.rev {
                 (self.held.share, self.beyond) = (Share::NONE, 0);
@@ -324,6 +327,7 @@ mod tests {
             void: true,
             demand: 1,
             cost: 1,
+            clump: 1,
             urgent: true,
             pressed: false,
             needs_share: false,

@@ -24,6 +24,8 @@ pub(super) struct Asker {
     pub(super) want: u64,
     /// The largest single check.
     pub(super) cost: Units,
+    /// Units that its checks want at one moment; `cost` at least.
+    pub(super) clump: Units,
     /// Its place among those served: the lowest was served longest ago.
     pub(super) served: u64,
     /// Whether its checks have been refused for seconds.
@@ -89,7 +91,7 @@ pub(super) fn of_used_up_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
     let least = least_want(budget, askers);
     let want = |(asker, part): (&Asker, &Share)| {
         let beyond = asker.want.saturating_sub(least);
-        least.saturating_add(usable(beyond, part.cap, asker.cost))
+        least.saturating_add(usable(beyond, part.cap, asker.clump))
     };
     let wants: Vec<u64> = askers.iter().zip(&parts).map(want).collect();
     let refills = with_surplus(budget, &wants, 1);
@@ -99,10 +101,10 @@ pub(super) fn of_used_up_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
         .collect()
 }
 
-/// How much of a want may be given with little running over: `n / (n + 2)` of it, where the cap has room for `n` checks.
-/// Measured for checks at random times.
-pub(super) fn usable(want: u64, cap: Units, cost: Units) -> u64 {
-    scaled(want, cap, cap.saturating_add(cost.saturating_mul(2)))
+/// How much of a want may be given with little running over: `n / (n + 2)` of it, where the cap has room for `n` clumps.
+/// Measured for clumps at random times.
+pub(super) fn usable(want: u64, cap: Units, clump: Units) -> u64 {
+    scaled(want, cap, cap.saturating_add(clump.saturating_mul(2)))
 }
 
 /// See [`LEAST_PART`].
@@ -185,6 +187,7 @@ mod tests {
         let asker = |(place, want): (usize, &u64)| Asker {
             want: *want,
             cost: 1,
+            clump: 1,
             served: place as u64,
             pressed: false,
             needs_share: false,

@@ -74,6 +74,7 @@ impl<C: Cell> Sharer<C> {
             void: true,
             demand: 0,
             cost: 1,
+            clump: 1,
             urgent: false,
             pressed: false,
             needs_share: false,

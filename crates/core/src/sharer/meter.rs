@@ -98,6 +98,11 @@ impl Meter {
         self.past.per_hour()
     }
 
+    /// Units that come together.
+    pub(super) fn clump(&self) -> Units {
+        self.clump
+    }
+
     /// Whether the demand just changed by more than chance does.
     pub(super) fn leaps(&self, now: Mono) -> bool {
         self.leapt_at.is_some_and(|at| now.since_ms(at) < LEAP_MS)

@@ -323,6 +323,7 @@ impl<C: Cell> Row<C> {
             void: self.deadline.is_none(),
             demand: self.told,
             cost: self.cost.0,
+            clump: self.meter.clump(),
             urgent,
             pressed: self.told_pressed,
             needs_share: now < self.needs_share_until,

@@ -140,11 +140,11 @@ fn figures_of_a_light_edge_beside_one_that_presses() {
     assert!(used >= 92.0);
 }
 
-/// What passes of 20 rates with so many units a second and this burst, in percent of what one bucket lets. All edges but the
-/// first get their checks in batches of so many.
-fn pressed((per_second, burst): (u64, u64), wants: &[u64], batch: u64) -> f64 {
+/// What passes of 20 rates with so many units a second and this burst, in percent of what one bucket lets. The first edge and
+/// the others get their checks in batches of so many.
+fn pressed((per_second, burst): (u64, u64), wants: &[u64], batches: [u64; 2]) -> f64 {
     let checks = |edge: usize, _, chance: &mut Chance| {
-        let batch = if edge == 0 { 1 } else { batch };
+        let batch = batches[edge.min(1)];
         batch * at_random(chance, wants[edge] * 3600 / batch)
     };
     let traffic = Traffic {
@@ -153,10 +153,14 @@ fn pressed((per_second, burst): (u64, u64), wants: &[u64], batch: u64) -> f64 {
         seconds: 100,
         ..traffic(per_second * 60, burst, &checks)
     };
-    let name = format!("{wants:?} of {per_second}/s, burst {burst}, batches of {batch}");
+    let name = format!("{wants:?} of {per_second}/s, burst {burst}, batches {batches:?}");
     let (used, tallies) = measure(&name, &traffic);
     // One bucket lets the same part pass at every edge. The lighter ones have four fifths of that at least.
-    for light in &tallies[1..] {
+    for (light, _) in tallies
+        .iter()
+        .zip(wants)
+        .filter(|(_, want)| **want < wants[0])
+    {
         let of_one_bucket = light.wanted * per_second / wants.iter().sum::<u64>();
         assert!(light.passed * 5 >= of_one_bucket * 4, "{name}");
     }
@@ -184,13 +188,31 @@ fn figures_of_small_bursts_that_are_pressed() {
         ((100, 10), &[200, 20, 20]),
         ((100, 20), &[80, 20, 20]),
     ]
-    .map(|(limit, wants)| pressed(limit, wants, 1));
+    .map(|(limit, wants)| pressed(limit, wants, [1, 1]));
     assert!(used.iter().all(|used| *used >= 92.0));
 }
 
-/// Between two batches the cap of a light edge runs over. The bounds are what was reached, and miss the goal of 92 %.
 #[test]
-fn figures_of_batches_at_light_edges_beside_one_that_presses() {
-    assert!(pressed((10, 10), &[20, 1, 1], 3) >= 90.0);
-    assert!(pressed((100, 100), &[200, 20, 20], 10) >= 86.0);
+fn figures_of_rates_that_are_pressed_in_batches() {
+    let used = [
+        ((10, 10), [20, 1, 1], [1, 3]),
+        ((30, 30), [50, 5, 5], [1, 5]),
+        ((100, 100), [200, 20, 20], [1, 3]),
+        ((100, 100), [200, 20, 20], [1, 10]),
+        ((100, 100), [200, 30, 30], [1, 30]),
+        ((100, 100), [200, 20, 20], [10, 1]),
+        ((100, 100), [200, 20, 20], [40, 1]),
+        ((100, 100), [200, 20, 20], [10, 10]),
+        ((100, 100), [60, 60, 60], [10, 10]),
+    ]
+    .map(|(limit, wants, batches)| pressed(limit, &wants, batches));
+    assert!(used.iter().all(|used| *used >= 92.0));
+}
+
+/// Where every cap runs over between its batches, no edge can use what another loses. The bounds are what was reached, and
+/// miss the goal of 92 %.
+#[test]
+fn figures_of_large_batches_at_all_edges() {
+    assert!(pressed((100, 100), &[40, 40, 40], [10, 10]) >= 90.0);
+    assert!(pressed((100, 100), &[60, 60, 60], [30, 30]) >= 80.0);
 }

@@ -198,6 +198,7 @@ impl Edge {
             void: true,
             demand: 3600,
             cost: 1,
+            clump: 1,
             urgent: true,
             pressed: false,
             needs_share: false,
