@@ -19,7 +19,7 @@ pub const ASKS_MAX: usize = 8;
 pub const ACCOUNT_ASKS_MAX: usize = 512;
 
 /// How long an ask waits at most: the rest of what the edge allows is for the way there and back.
-const ASK_WAIT_MS: u64 = 200;
+pub(super) const ASK_WAIT_MS: u64 = 200;
 /// When a check may ask again that can never pass: the limit may be raised.
 pub(super) const RETRY_MS: u64 = 1000;
 

@@ -11,8 +11,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 impl Divider {
-    /// Begins a tenure for every slot that is this boot's under another epoch than before, and drops the others.
-    pub(super) fn follow_routes(&mut self, now: Mono, ledger: &Ledger) {
+    /// Begins a tenure for every slot that is this boot's under another epoch than before, and drops the others. Then hears
+    /// what came early for them.
+    pub(super) fn follow_routes(&mut self, now: Mono, view: &View<'_>) {
+        let ledger = view.ledger;
         if self.routes_seen.replace(ledger.routes_index()) == Some(ledger.routes_index()) {
             return;
         }
@@ -35,6 +37,9 @@ impl Divider {
                 let tenure = Tenure::new(epoch, now, awaited.clone());
                 self.slots.insert(slot, tenure);
             }
+        }
+        for (boot, part) in self.early.take(now, ledger) {
+            self.handle_parts(now, view, boot, &[part]);
         }
     }
 

@@ -21,6 +21,7 @@ mod beat;
 mod contacts;
 mod crowd;
 mod division;
+mod early;
 mod follow;
 mod handover;
 mod mode;
@@ -46,6 +47,7 @@ use attendance::Absentees;
 use contacts::Contacts;
 use crowd::Crowd;
 use division::{Division, Look};
+use early::Early;
 use handover::ToHandOver;
 use mode::Mode;
 use outbox::Outbox;
@@ -113,6 +115,7 @@ pub struct Divider {
     me: (NodeId, Boot),
     contacts: Contacts,
     absentees: Absentees,
+    early: Early,
     to_hand_over: ToHandOver,
     slots: BTreeMap<Slot, Tenure>,
     crowd: Crowd,
@@ -131,6 +134,7 @@ impl Divider {
             me: (node, boot),
             contacts: Contacts::default(),
             absentees: Absentees::default(),
+            early: Early::default(),
             to_hand_over: ToHandOver::default(),
             slots: BTreeMap::new(),
             crowd: Crowd::default(),
@@ -189,8 +193,11 @@ impl Divider {
 
     /// An edge says what it wants, took in and holds.
     pub fn handle_demand(&mut self, now: Mono, view: &View<'_>, demand: &Demand) {
-        self.follow_routes(now, view.ledger);
-        let boot = demand.boot;
+        self.follow_routes(now, view);
+        self.handle_parts(now, view, demand.boot, &demand.slots);
+    }
+
+    fn handle_parts(&mut self, now: Mono, view: &View<'_>, boot: Boot, parts: &[SlotDemand]) {
         let session = match view.ledger.edge_boot(boot) {
             EdgeBoot::Live(session) => Some(session),
             EdgeBoot::Fenced => None,
@@ -198,7 +205,7 @@ impl Divider {
             EdgeBoot::NotYet => return,
         };
         let mut lines = SHARE_LINES_MAX;
-        for part in &demand.slots {
+        for part in parts {
             let slot = part.slot;
             let route = view.ledger.route(slot);
             let Some(session) = session else {
@@ -206,6 +213,7 @@ impl Divider {
                 continue;
             };
             if part.epoch > route.epoch {
+                self.early.keep(now, boot, part);
                 continue;
             }
             if part.epoch < route.epoch || route.owner != Some(self.me) {
@@ -219,7 +227,7 @@ impl Divider {
 
     /// The replica moved on: the slot table, sessions, limits or the confirmation may be others.
     pub fn handle_applied(&mut self, now: Mono, view: &View<'_>) {
-        self.follow_routes(now, view.ledger);
+        self.follow_routes(now, view);
         self.follow_limits(now, view.ledger);
         self.open_tenures(now, view);
     }
@@ -227,6 +235,7 @@ impl Divider {
     /// Time went on. To be called at [`Divider::next_due`], and every 50 to 100 ms besides.
     pub fn handle_timeout(&mut self, now: Mono, view: &View<'_>) {
         self.handle_applied(now, view);
+        self.early.forget(now);
         self.end_contacts(now, view);
         let misses = !self.slots.is_empty() && view.holds(now);
         self.absentees

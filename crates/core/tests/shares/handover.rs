@@ -66,6 +66,19 @@ fn a_slow_rate_that_nobody_used_keeps_its_burst_through_any_number_of_moves() {
     }
 }
 
+/// Found by `chaos restart`: the epoch opened only when edges rejoined again, half a second later.
+#[test]
+fn a_move_refuses_nobody_where_edges_hear_of_it_before_the_next_issuer() {
+    for lag in [20, 150] {
+        let mut world = idle(1, 10, 10);
+        world.lag = lag * MS;
+        give_to(&mut world, 1);
+        world.run(world.now + (lag - 10) * MS);
+        assert_eq!(burst(&mut world, 0, 8), 8, "{lag} ms");
+        assert_eq!(world.observer.broken, None);
+    }
+}
+
 #[test]
 fn a_rate_that_is_not_divided_goes_on_where_it_was() {
     for seed in 0..20 {

@@ -87,6 +87,8 @@ pub(crate) struct World {
     pub(crate) observer: Observer,
     /// Until when things go wrong.
     pub(crate) troubled_until: Time,
+    /// How much later than usual entries reach replicas.
+    pub(crate) lag: Time,
     traced: bool,
 }
 
@@ -155,6 +157,7 @@ impl World {
             cuts: BTreeMap::new(),
             streams: BTreeMap::new(),
             troubled_until: 0,
+            lag: 0,
             traced: std::env::var("SHARE_TRACE").is_ok(),
             ledger: Ledger::new(Incarnation(1)),
             log: Vec::new(),
@@ -194,7 +197,7 @@ impl World {
             } else {
                 self.net.between(MS / 2, 5 * MS)
             };
-            self.schedule(self.now + late, Event::Log(node, index));
+            self.schedule(self.now + self.lag + late, Event::Log(node, index));
         }
         reply
     }

@@ -1,0 +1,117 @@
+//! [`Early`]: what edges say under an epoch that this replica has not applied yet.
+//!
+//! Edges hear of a move from whichever node is first. Dropped, their rejoin would come again only after half a second, and
+//! the epoch would refuse until then. Kept, it is a message that came late, so no bound rests on this. Next: [`super::tenure`].
+
+use crate::ids::Boot;
+use crate::ledger::Ledger;
+use crate::message::SlotDemand;
+use crate::share::ASK_TTL_MS;
+use crate::time::Mono;
+use std::collections::VecDeque;
+
+/// Parts and their lines that are kept, of some 100 bytes each; the oldest makes room.
+const KEPT_MAX: usize = 65_536;
+/// So long a part is kept: its edge has said it again by then.
+const KEPT_MS: u64 = 1000;
+/// So long its asks are: the unit of an answer that comes too late is lost.
+const ASKS_KEPT_MS: u64 = ASK_TTL_MS - super::asks::ASK_WAIT_MS;
+
+/// See the module's text.
+#[derive(Default)]
+pub(super) struct Early {
+    /// The oldest first.
+    parts: VecDeque<(Mono, Boot, SlotDemand)>,
+    /// Of all of them.
+    size: usize,
+}
+
+/// A part and its lines.
+fn size(part: &SlotDemand) -> usize {
+    let held = part.rejoin.as_ref().map_or(0, |rejoin| rejoin.held.len());
+    let lines = [held, part.lines.len(), part.asks.len()];
+    lines.into_iter().fold(1, usize::saturating_add)
+}
+
+impl Early {
+    pub(super) fn keep(&mut self, now: Mono, boot: Boot, part: &SlotDemand) {
+        self.size = self.size.saturating_add(size(part));
+        self.parts.push_back((now, boot, part.clone()));
+        self.forget(now);
+    }
+
+    /// Drops what is too old or too much.
+    pub(super) fn forget(&mut self, now: Mono) {
+        while let Some((since, _, oldest)) = self.parts.front()
+            && (self.size > KEPT_MAX || now.since_ms(*since) >= KEPT_MS)
+        {
+            self.size = self.size.saturating_sub(size(oldest));
+            self.parts.pop_front();
+        }
+    }
+
+    /// Takes out those whose epoch the replica knows by now, in the order they came.
+    pub(super) fn take(&mut self, now: Mono, ledger: &Ledger) -> Vec<(Boot, SlotDemand)> {
+        self.forget(now);
+        let mut known = Vec::new();
+        for (since, boot, mut part) in std::mem::take(&mut self.parts) {
+            if part.epoch > ledger.route(part.slot).epoch {
+                self.parts.push_back((since, boot, part));
+                continue;
+            }
+            self.size = self.size.saturating_sub(size(&part));
+            if now.since_ms(since) >= ASKS_KEPT_MS {
+                part.asks.clear();
+            }
+            known.push((boot, part));
+        }
+        known
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::account::AccountId;
+    use crate::ids::{AskNo, Epoch, Incarnation, Slot};
+    use crate::message::Ask;
+
+    /// With one ask, and so of size 2.
+    fn part(epoch: u64) -> SlotDemand {
+        let ask = Ask {
+            number: AskNo(1),
+            account: AccountId::parse("live/acme/-/customer/pace/open").unwrap(),
+            cost: 1,
+        };
+        SlotDemand {
+            slot: Slot::of("acme"),
+            epoch: Epoch(epoch),
+            rejoin: None,
+            lines: Vec::new(),
+            asks: vec![ask],
+        }
+    }
+
+    #[test]
+    fn epochs_that_never_come_take_bounded_room_for_a_bounded_time() {
+        let (mut early, ledger) = (Early::default(), Ledger::new(Incarnation(1)));
+        for _ in 0..KEPT_MAX {
+            early.keep(Mono(0), Boot(1), &part(u64::MAX));
+        }
+        assert_eq!(early.take(Mono(KEPT_MS - 1), &ledger), []);
+        assert_eq!(early.parts.len(), KEPT_MAX / 2);
+        early.forget(Mono(KEPT_MS));
+        assert_eq!((early.parts.len(), early.size), (0, 0));
+    }
+
+    #[test]
+    fn asks_whose_answers_might_come_too_late_are_left_out() {
+        let (mut early, ledger) = (Early::default(), Ledger::new(Incarnation(1)));
+        early.keep(Mono(0), Boot(1), &part(0));
+        early.keep(Mono(1), Boot(2), &part(0));
+        let taken = early.take(Mono(ASKS_KEPT_MS), &ledger);
+        let asks = taken.iter().map(|(boot, part)| (boot.0, part.asks.len()));
+        assert_eq!(asks.collect::<Vec<_>>(), [(1, 0), (2, 1)]);
+        assert_eq!(early.size, 0);
+    }
+}
