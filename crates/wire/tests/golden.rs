@@ -224,7 +224,7 @@ fn demand() -> Demand {
         void: false,
         demand: 7200,
         cost: 1,
-        clump: 1,
+        clump: 7,
         urgent: true,
         pressed: false,
         needs_share: false,

@@ -383,7 +383,7 @@ impl Division {
         let parts = match self.bound {
             Bound::Permits(permits) => targets::of_permits(permits, &askers),
             Bound::Rate { .. } => {
-                self.mode = self.mode.next(now, whole, &askers);
+                self.mode = self.mode.next(now, whole, &askers, now < self.cheap_until);
                 let divided = self.mode.divided(whole);
                 match self.mode {
                     Mode::Remote | Mode::Recalled(_) => Vec::new(),

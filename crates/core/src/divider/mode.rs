@@ -46,14 +46,15 @@ pub(super) enum Mode {
 }
 
 impl Mode {
-    /// What follows this one, now that these edges ask for a rate.
-    pub(super) fn next(self, now: Mono, whole: Share, askers: &[Asker]) -> Self {
+    /// What follows this one, now that these edges ask for a rate. `has_cheap`: some of their checks are [too
+    /// many](Self::are_too_many).
+    pub(super) fn next(self, now: Mono, whole: Share, askers: &[Asker], has_cheap: bool) -> Self {
         let least = if self == Self::UsedUp {
             STILL_WANTED_PERCENT
         } else {
             WANTED_PERCENT
         };
-        let wanted = self.wanted_of_shares(whole, askers);
+        let wanted = self.wanted_of_shares(whole, askers, has_cheap);
         let rate = whole.refill.units_per_hour();
         let is_contested = rate >= USED_UP_PER_HOUR_MIN && wanted > percent(rate, least);
         if targets::is_too_small(whole.cap, askers, self == Self::Remote) {
@@ -71,12 +72,12 @@ impl Mode {
 
     /// How much of what edges want counts towards using a rate up. Where caps are small and all checks can be round trips,
     /// only what shares would serve well: nothing if some have room for a single check, else what is [usable](targets::usable).
-    fn wanted_of_shares(self, whole: Share, askers: &[Asker]) -> u64 {
+    fn wanted_of_shares(self, whole: Share, askers: &[Asker], has_cheap: bool) -> u64 {
         let wanted = targets::sum(askers.iter().map(|asker| asker.want));
         let costs = targets::sum(askers.iter().map(|asker| asker.cost));
         let cap = self.divided(whole).cap;
         let cannot_ask = |asker: &Asker| asker.needs_share || Self::are_too_many(whole, asker.cost);
-        if cap >= costs.saturating_mul(ROOMY_CHECKS) || askers.iter().any(cannot_ask) {
+        if cap >= costs.saturating_mul(ROOMY_CHECKS) || has_cheap || askers.iter().any(cannot_ask) {
             wanted
         } else if targets::is_too_small(cap, askers, false) {
             0
@@ -114,5 +115,28 @@ impl Mode {
             refill: Rate::per_hour_at_most(percent(of.refill.units_per_hour(), part)),
             cap: percent(of.cap, DIVIDED_PERCENT),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn caps_that_are_small_for_costly_checks_keep_no_rate_with_cheap_ones_from_being_used_up() {
+        let whole = Share {
+            refill: Rate::per_hour(1000 * 3600).unwrap(),
+            cap: 120,
+        };
+        let asker = Asker {
+            want: 2000 * 3600,
+            cost: 20,
+            clump: 20,
+            served: 0,
+            pressed: true,
+            needs_share: false,
+        };
+        let next = |has_cheap| Mode::Shared.next(Mono(0), whole, &[asker; 3], has_cheap);
+        assert_eq!((next(false), next(true)), (Mode::Shared, Mode::UsedUp));
     }
 }

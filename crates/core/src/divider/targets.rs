@@ -101,10 +101,14 @@ pub(super) fn of_used_up_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
         .collect()
 }
 
-/// How much of a want may be given with little running over: `n / (n + 2)` of it, where the cap has room for `n` clumps.
-/// Measured for clumps at random times.
+/// How much of a want may be given with little running over: `n / (n + 2)` of it, where the cap has room for `n` clumps;
+/// a third where it has less than for one. Measured for clumps at random times.
 pub(super) fn usable(want: u64, cap: Units, clump: Units) -> u64 {
-    scaled(want, cap, cap.saturating_add(clump.saturating_mul(2)))
+    scaled(
+        want,
+        cap,
+        cap.saturating_add(clump.min(cap).saturating_mul(2)),
+    )
 }
 
 /// See [`LEAST_PART`].
@@ -235,6 +239,12 @@ mod tests {
             &of_used_up_rate(divided, &askers),
             &expect!["30556+3 2542+3 2542+3"],
         );
+    }
+
+    #[test]
+    fn no_clump_takes_more_than_two_thirds_of_a_want() {
+        let usable = [1, 15, 30, u64::MAX].map(|clump| usable(960, 30, clump));
+        assert_eq!(usable, [900, 480, 320, 320]);
     }
 
     #[test]

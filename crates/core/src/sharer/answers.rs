@@ -84,7 +84,7 @@ impl<C: Cell> Sharer<C> {
             if let Some((account, end)) = self.asks.answer(now, answer, rev) {
                 let hold = self.slots.get_mut(&slot);
                 if let Some(row) = hold.and_then(|hold| hold.rows.get_mut(&account)) {
-                    row.pace.note_answer(now);
+                    row.pace.note_answer(now, end);
                 }
                 self.end_ask(now, answer.number, &account, end);
             }
@@ -156,8 +156,9 @@ impl<C: Cell> Sharer<C> {
             let is_of_permits = row.as_ref().is_some_and(|row| row.cell.in_use().is_some());
             let answers = row.as_ref().is_some_and(|row| row.pace.were_answered(now));
             let was_asked = row.as_ref().is_some_and(|row| row.pace.was_asked(ask));
-            // Beside a share, or where it refuses, the issuer has little to give, however near it is.
-            if let Some(row) = row.filter(|row| !row.holds(now) && !row.pace.were_refused(now)) {
+            // Beside a share, or where it refuses those before, the issuer has little to give, however near it is.
+            let has_little = |row: &Row<C>| row.holds(now) || row.pace.was_crowded_out(now, ask);
+            if let Some(row) = row.filter(|row| !has_little(row)) {
                 row.note_unserved(now);
             }
             let end = if is_there && (is_of_permits || answers) && !was_asked {

@@ -19,6 +19,10 @@ const BEHIND_MAX: usize = 1024;
 /// A refusal is remembered for this long at most: the limit may be raised.
 const REFUSAL_MS: u64 = 1000;
 
+/// For so long after a refusal, checks that wait in vain behind others are put down to the rate: it is remembered for up to
+/// half of that, and nobody asks meanwhile.
+const PRESSED_MS: u64 = 2 * REFUSAL_MS;
+
 /// The issuer's word that a rate has too little.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
@@ -147,15 +151,18 @@ impl Asks {
 
 /// How the asks of one account fare.
 pub(super) struct Pace {
-    asked: Vec<AskNo>,
+    /// Each with whether it had to wait for nobody, and so had all of its time for the issuer.
+    asked: Vec<(AskNo, bool)>,
     /// Most that are asked at a time.
     most: usize,
-    /// Checks behind them, with their costs.
-    behind: Vec<(AskNo, Units)>,
+    /// Checks behind them, with their costs and the same.
+    behind: Vec<(AskNo, Units, bool)>,
     /// The last refusal.
     refused: Refused,
     /// When the issuer last answered one.
     answered_at: Option<Mono>,
+    /// When it last refused one.
+    refused_at: Option<Mono>,
 }
 
 impl Pace {
@@ -166,6 +173,7 @@ impl Pace {
             behind: Vec::new(),
             refused: Refused::all(Mono(0)),
             answered_at: None,
+            refused_at: None,
         }
     }
 
@@ -178,7 +186,8 @@ impl Pace {
     }
 
     pub(super) fn push(&mut self, number: AskNo, cost: Units) {
-        self.behind.push((number, cost));
+        let at_once = self.asked.len() < self.most;
+        self.behind.push((number, cost, at_once));
     }
 
     /// The next check to ask for: the newest, since the oldest is about to give up.
@@ -186,25 +195,28 @@ impl Pace {
         if self.asked.len() >= self.most {
             return None;
         }
-        let next = self.behind.pop()?;
-        self.asked.push(next.0);
-        Some(next)
+        let (number, cost, at_once) = self.behind.pop()?;
+        self.asked.push((number, at_once));
+        Some((number, cost))
     }
 
     /// Those behind the asks that want at least so much.
     pub(super) fn take_behind(&mut self, cost: Units) -> Vec<AskNo> {
-        let taken = self.behind.extract_if(.., |(_, wanted)| *wanted >= cost);
-        taken.map(|(number, _)| number).collect()
+        let taken = self.behind.extract_if(.., |(_, wanted, _)| *wanted >= cost);
+        taken.map(|(number, ..)| number).collect()
     }
 
     /// Whether a check was asked for, not only waited behind others.
     pub(super) fn was_asked(&self, number: AskNo) -> bool {
-        self.asked.contains(&number)
+        self.asked.iter().any(|(asked, _)| *asked == number)
     }
 
     /// The issuer has answered one.
-    pub(super) fn note_answer(&mut self, now: Mono) {
+    pub(super) fn note_answer(&mut self, now: Mono, end: AskEnd) {
         self.answered_at = Some(now);
+        if let AskEnd::Refused(_) = end {
+            self.refused_at = Some(now);
+        }
     }
 
     /// Whether it did so while a check waited whose time is over now.
@@ -213,15 +225,18 @@ impl Pace {
             .is_some_and(|at| now.since_ms(at) <= ASK_TTL_MS)
     }
 
-    /// Whether the issuer has lately had too little for one.
-    pub(super) fn were_refused(&self, now: Mono) -> bool {
-        self.refused.cost > 0 && now < self.refused.until.plus_ms(REFUSAL_MS)
+    /// Whether a check has waited behind others for an issuer that lately had too little.
+    pub(super) fn was_crowded_out(&self, now: Mono, number: AskNo) -> bool {
+        !self.asked.contains(&(number, true))
+            && self
+                .refused_at
+                .is_some_and(|at| now.since_ms(at) <= PRESSED_MS)
     }
 
     /// A check has ended.
     pub(super) fn note_end(&mut self, number: AskNo, end: AskEnd) {
-        self.asked.retain(|asked| *asked != number);
-        self.behind.retain(|(behind, _)| *behind != number);
+        self.asked.retain(|(asked, _)| *asked != number);
+        self.behind.retain(|(behind, ..)| *behind != number);
         match end {
             AskEnd::Passes => self.most = self.most.saturating_mul(2).min(ASKS_MAX),
             AskEnd::LookAgain => {}
@@ -236,5 +251,28 @@ impl Pace {
     /// The slot has another issuer.
     pub(super) fn reset(&mut self) {
         *self = Self::new();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_checks_behind_others_are_crowded_out_however_many_have_given_up_before() {
+        let (mut pace, now) = (Pace::new(), Mono(5000));
+        let refused = AskEnd::Refused(Refused::all(now));
+        pace.note_answer(now, refused);
+        pace.note_end(AskNo(0), refused);
+        for number in 1..=3 {
+            pace.push(AskNo(number), 1);
+            pace.next();
+        }
+        assert!(!pace.was_crowded_out(now, AskNo(1)), "the way may be long");
+        pace.note_end(AskNo(2), refused);
+        pace.note_end(AskNo(1), AskEnd::Unanswered);
+        assert_eq!(pace.next(), Some((AskNo(3), 1)));
+        assert!(pace.was_crowded_out(now, AskNo(3)));
+        assert!(!pace.was_crowded_out(now.plus_ms(PRESSED_MS + 1), AskNo(3)));
     }
 }

@@ -155,12 +155,9 @@ fn pressed((per_second, burst): (u64, u64), wants: &[u64], batches: [u64; 2]) ->
     };
     let name = format!("{wants:?} of {per_second}/s, burst {burst}, batches {batches:?}");
     let (used, tallies) = measure(&name, &traffic);
-    // One bucket lets the same part pass at every edge. The lighter ones have four fifths of that at least.
-    for (light, _) in tallies
-        .iter()
-        .zip(wants)
-        .filter(|(_, want)| **want < wants[0])
-    {
+    // One bucket lets the same part pass at every edge. None but the heaviest has less than four fifths of that, where
+    // no more is lost than the goal allows.
+    for light in tallies[1..].iter().filter(|_| used >= 92.0) {
         let of_one_bucket = light.wanted * per_second / wants.iter().sum::<u64>();
         assert!(light.passed * 5 >= of_one_bucket * 4, "{name}");
     }
