@@ -78,6 +78,11 @@ fn raft(page: &mut Page, view: &View) {
         "How much of it has come.",
         transfer.received,
     );
+    page.gauge(
+        "tollgate_raft_snapshot_under_way",
+        "1 while it is coming, or being installed.",
+        u8::from(transfer.is_under_way),
+    );
     let flushes = view.store.flush_counts();
     page.counter(
         "tollgate_log_syncs_total",
