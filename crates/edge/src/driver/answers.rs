@@ -370,3 +370,56 @@ impl Driver {
             .send(to, Stream::Report, EdgeMessage::CloseSession { last_seq })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::unsupplied::driver;
+    use super::*;
+    use crate::credential::Presented;
+    use crate::purse::tests::who;
+    use tollgate_core::ids::Incarnation;
+    use tollgate_core::time::LedgerTime;
+
+    #[test]
+    fn a_change_that_was_only_heard_of_leaves_the_view_as_old_as_it_was() {
+        let revision = |index| Revision {
+            incarnation: Incarnation(1),
+            index,
+        };
+        let (proved, now) = (Mono(1000), Mono(5000));
+        let mut driver = driver(proved, 600_000);
+        driver.freshness.reach(revision(5));
+        let who = who("k1", &[]);
+        let origin = Origin::Presented(Presented {
+            key: who.key.clone(),
+            environment: who.environment,
+            secret_sha256: [0; 32],
+            slot: Slot::of("acme"),
+        });
+        driver.set_up(proved, driver.view.hash("k1"), who, origin);
+        let mut after = |message| {
+            driver.handle_message(now, (NodeId(1), Boot(7)), message);
+            driver.pump_changes(now);
+            driver.pump_resolves(now, Boot(4));
+            (driver.freshness.acted().index, driver.view.stale_ms(now))
+        };
+        let revision = revision(7);
+        assert_eq!(after(NodeMessage::Push { revision }), (5, Some(4000)));
+        let keepalive = NodeMessage::Keepalive {
+            sent_mark: now.0,
+            contact: 1,
+            received_mark: now.0,
+            confirmed_age_ms: Some(300),
+            time: LedgerTime(0),
+            revision,
+            routes_index: 0,
+        };
+        assert_eq!(after(keepalive), (5, Some(4000)));
+        // None of its callers has changed: now the proof counts.
+        let changes = NodeMessage::Changes {
+            revision,
+            customers: Some(Vec::new()),
+        };
+        assert_eq!(after(changes), (7, Some(300)));
+    }
+}

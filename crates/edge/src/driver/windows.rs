@@ -196,8 +196,9 @@ mod tests {
     use tollgate_core::calendar::Calendar;
     use tollgate_core::command::UsageLine;
     use tollgate_core::credential::{RANDOM_BYTES, compose};
-    use tollgate_core::ids::Slot;
+    use tollgate_core::ids::{Boot, SessionId, Slot};
     use tollgate_core::lessee::Cell as _;
+    use tollgate_core::reporter::Reporter;
     use tollgate_core::time::Received;
 
     const DAY_MS: u64 = 86_400_000;
@@ -210,6 +211,17 @@ mod tests {
             secret_sha256: [0; 32],
             slot: Slot::of("acme"),
         })
+    }
+
+    /// A caller with one daily quota.
+    fn caller_of_today() -> Arc<Who> {
+        let mut today = Who::clone(&who("k1", &[("live/acme/-/key=k1/calls/open", "requests")]));
+        let limit = &mut today.limits[0];
+        limit.account = limit
+            .account
+            .in_window(WindowId::starting(Window::Day, TODAY));
+        limit.calendar = Some(Calendar::default());
+        Arc::new(today)
     }
 
     #[test]
@@ -246,13 +258,7 @@ mod tests {
     fn use_of_a_prepared_window_is_counted_though_the_machine_slept_to_its_end() {
         let now = Mono(10);
         let mut driver = driver(now, 600_000);
-        let mut today = Who::clone(&who("k1", &[("live/acme/-/key=k1/calls/open", "requests")]));
-        let limit = &mut today.limits[0];
-        limit.account = limit
-            .account
-            .in_window(WindowId::starting(Window::Day, TODAY));
-        limit.calendar = Some(Calendar::default());
-        let today = Arc::new(today);
+        let today = caller_of_today();
         let hash = driver.view.hash("k1");
         driver.ledger_clock.hear(Received(now), TODAY);
         driver.set_up(now, hash, today.clone(), presented(&today));
@@ -275,5 +281,37 @@ mod tests {
         let collect = |line: &UsageLine| counted += line.units;
         driver.known.collect(now, &driver.view.counts, collect);
         assert_eq!(counted, 1);
+    }
+
+    #[test]
+    fn the_account_of_a_window_that_is_over_stays_until_its_use_is_with_the_reporter() {
+        let now = Mono(10);
+        let mut driver = driver(now, 600_000);
+        driver.reports.reporter = Some(Reporter::new(SessionId(3), Boot(4), false));
+        let today = caller_of_today();
+        let account = &today.limits[0].account;
+        let hash = driver.view.hash("k1");
+        driver.ledger_clock.hear(Received(now), TODAY);
+        driver.set_up(now, hash, today.clone(), presented(&today));
+        driver.lessee.cell(account).unwrap().deposit(9);
+        // The day's last check comes after a pass has collected, and before it lets go.
+        driver.collect(now);
+        let take = |purse: &Purse| purse.take(2, Passed::default());
+        let (check, with) = (CheckRequest::new("k1"), |_, _: Option<&Purse>, taken| taken);
+        let taken = driver.view.decide(now, &check, Mode::Take, take, with);
+        assert_eq!(taken, Some(()));
+        driver.ledger_clock.hear(Received(now), today.ends_at());
+        driver.roll_due(now);
+        driver.let_go(now);
+        let cell = driver
+            .lessee
+            .cell(account)
+            .expect("its use is in no report");
+        assert!(cell.is_unshared(), "nothing else keeps it");
+
+        driver.collect(now);
+        driver.let_go(now);
+        assert!(driver.lessee.cell(account).is_none());
+        assert_eq!(driver.reports.reporter.unwrap().unsettled(account), 2);
     }
 }

@@ -276,6 +276,36 @@ async fn a_checkpoint_of_a_crashed_edge_becomes_its_next_report() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_with_a_journal_has_none_of_the_units_of_the_boot_before() {
+    let world = World::with_nodes(2);
+    world.state().spread(&[NodeId(1)]);
+    let key = world
+        .state()
+        .add_customer("acme", &[limit("daily", Per::Customer, 100_000)]);
+    let mut config = world.config_with_journal("e");
+    // Longer than this test: the ledger knows no report that the copy of the journal lacks.
+    config.report_spacing = Duration::from_secs(30);
+    let first = ready(config.clone()).await;
+    let (session, _) = open_session(&first);
+    allow(&first, &key, 40).await;
+    until("asked ahead", || first.status().held >= 20).await;
+    allow(&first, &key, 1).await;
+    let crashed = world.home.path().join("crashed");
+    until("checkpoint", || checkpointed(&world, &crashed) == 41).await;
+    // Spent after the last thing that its disk knows of.
+    allow(&first, &key, 10).await;
+    drop(first);
+    // Nothing can be had from here on: the quota is what was used, and the next issuer has no pool.
+    let used_up = [limit("daily", Per::Customer, 51)];
+    world.state().set_limits("acme", &used_up);
+    world.state().spread(&[NodeId(2)]);
+    config.journal = Some(crashed);
+    let second = ready(config).await;
+    assert_eq!(open_session(&second).0, session);
+    assert_eq!(use_up(&second, &key).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fenced_edge_without_a_journal_stops_and_says_why() {
     let world = World::with_nodes(1);
     let key = world

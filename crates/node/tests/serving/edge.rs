@@ -434,10 +434,15 @@ impl Edge {
         }
     }
 
+    /// Sends a report once; whatever the node answers.
+    pub(crate) async fn offer_report(&mut self, report: &Report) -> NodeMessage {
+        send(&mut self.reports, &EdgeMessage::Report(report.clone())).await;
+        next(&mut self.reports).await
+    }
+
     pub(crate) async fn send_report(&mut self, report: &Report) -> ReportReply {
         loop {
-            send(&mut self.reports, &EdgeMessage::Report(report.clone())).await;
-            match next(&mut self.reports).await {
+            match self.offer_report(report).await {
                 NodeMessage::Report(answer) => return answer.reply,
                 NodeMessage::Unavailable(_) => {}
                 other => panic!("unexpected: {other:?}"),

@@ -159,6 +159,21 @@ async fn a_period_has_what_was_booked_in_it(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_report_that_no_quorum_has_is_not_acknowledged() {
+    let (mut cluster, key, secret) = with_key().await;
+    let leader = cluster.status(1).await["leader"].as_u64().unwrap();
+    let mut edge = cluster.edge(leader).await;
+    edge.open_session(1).await;
+    let account = edge::account_of(&edge.resolve(&key, &secret, 1, 5).await);
+    for other in (1..=3).filter(|node| *node != leader) {
+        cluster.kill(other).await;
+    }
+    let answer = edge.offer_report(&edge.report(1, &key, &account, 3)).await;
+    assert!(matches!(answer, NodeMessage::Unavailable(_)), "{answer:?}");
+    cluster.kill(leader).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn when_the_issuer_dies_another_node_leases_what_is_left() {
     let (mut cluster, key, secret) = with_key().await;
     let issuer = cluster.issuer_of("acme").await;
