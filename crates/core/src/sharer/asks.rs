@@ -79,6 +79,12 @@ impl Asks {
         self.waiting.is_empty()
     }
 
+    /// Every check that waits, with its account.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (AskNo, &AccountId)> {
+        let waiting = self.waiting.iter();
+        waiting.map(|(number, waiting)| (*number, &waiting.account))
+    }
+
     /// A check of an account begins to wait; `rev` is the newest share that its cell has.
     pub(super) fn draw(&mut self, now: Mono, account: &AccountId, cost: Units, rev: Rev) -> AskNo {
         self.last = self.last.next();

@@ -94,6 +94,9 @@ impl<C: Cell> Sharer<C> {
         let (Some(to), epoch) = (hold.owner(), hold.route.epoch) else {
             return;
         };
+        if self.moves.is_ending(hold.route) {
+            return;
+        }
         let Some(row) = hold
             .rows
             .get_mut(account)

@@ -16,6 +16,7 @@ mod contact;
 mod demands;
 mod hold;
 mod meter;
+mod moves;
 mod outbox;
 mod refusals;
 mod row;
@@ -31,6 +32,7 @@ use crate::time::Mono;
 use asks::Asks;
 use contact::{Contact, Heard};
 use hold::Hold;
+use moves::Moves;
 use outbox::Outbox;
 use row::Row;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -112,6 +114,7 @@ pub struct Sharer<C: Cell> {
     contacts: BTreeMap<NodeId, Contact>,
     /// Log index that the slot table is complete up to.
     routes_index: u64,
+    moves: Moves,
     slots: BTreeMap<Slot, Hold<C>>,
     /// Accounts whose issuer is to hear something.
     unsaid: BTreeSet<AccountId>,
@@ -133,6 +136,7 @@ impl<C: Cell> Sharer<C> {
             boot,
             contacts: BTreeMap::new(),
             routes_index: 0,
+            moves: Moves::default(),
             slots: BTreeMap::new(),
             unsaid: BTreeSet::new(),
             beat: 0,
@@ -237,15 +241,6 @@ impl<C: Cell> Sharer<C> {
         Want::Waits(number)
     }
 
-    /// The slot table, or what changed of it since the last one of the same node, complete up to log index `index`.
-    /// Whatever is held of slots with a higher epoch goes on, and their new issuers are told of it.
-    pub fn handle_routes(&mut self, now: Mono, index: u64, routes: &[Route]) {
-        for route in routes {
-            self.handle_route(now, *route);
-        }
-        self.routes_index = self.routes_index.max(index);
-    }
-
     /// A node answered a keepalive; `now` was read after the answer was taken in.
     pub fn handle_standing(
         &mut self,
@@ -326,6 +321,7 @@ impl<C: Cell> Sharer<C> {
     pub fn poll(&mut self, now: Mono) -> Option<Output> {
         if self.outputs.is_empty() {
             self.expire_asks(now);
+            self.make_moves(now);
             self.rejoin(now);
             self.say(now);
             let demands = self.outbox.take(self.boot);

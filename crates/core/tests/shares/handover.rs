@@ -79,6 +79,22 @@ fn a_move_refuses_nobody_where_edges_hear_of_it_before_the_next_issuer() {
     }
 }
 
+/// Found by `chaos restart`: the answer of the former issuer was dropped, and with it the whole burst.
+#[test]
+fn a_check_that_is_under_way_when_its_edge_hears_of_a_move_loses_nothing() {
+    for (seed, after) in (0..40).map(|seed| (seed, seed * MS / 5)) {
+        let mut world = idle(seed, 10, 3);
+        world.lag = 30 * MS;
+        let wake = EdgeWake::Check(true, 0);
+        world.schedule(world.now + after, Event::Edge(0, 1, wake));
+        give_to(&mut world, 1);
+        world.run(world.now + SECOND);
+        burst(&mut world, 0, 4);
+        assert_eq!(world.edges[0].tally.passed, 3, "{after} µs after the move");
+        assert_eq!(world.observer.broken, None);
+    }
+}
+
 #[test]
 fn a_rate_that_is_not_divided_goes_on_where_it_was() {
     for seed in 0..20 {
