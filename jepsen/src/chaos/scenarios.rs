@@ -42,14 +42,14 @@ const BETWEEN_TAKEOVERS: Duration = Duration::from_secs(2);
 /// How long links are cut, or a node is.
 const CUT: Duration = Duration::from_secs(3);
 
-/// Pause of a client that comes faster than a limit allows, between an answer and its next question.
-const PRESSING_PAUSE: Duration = Duration::from_millis(4);
+/// Connections to each edge that contest a rate, and their pause: together they ask for several times as much. A few would
+/// only be slowed down, each waiting for its unit, and never be refused.
+const PACED_PER_EDGE: usize = 64;
+const PACED_PAUSE: Duration = Duration::from_millis(100);
 
-/// Connections to each edge that contest a rate: one edge alone could use all of it, and two ask for several times as much.
-const PACED_PER_EDGE: usize = 2;
-
-/// Connections to each edge that use up a day's quota.
+/// Connections to each edge that use up a day's quota, and their pause between an answer and the next question.
 const DAILY_PER_EDGE: usize = 1;
+const DAILY_PAUSE: Duration = Duration::from_millis(4);
 
 /// Plays the plan of a seed.
 ///
@@ -59,10 +59,9 @@ pub async fn full(mut options: Options, plan: &Plan) -> Result<Verdict, Failure>
     // Two probes a round, and one before and after.
     options.fresh = (2 * plan.rounds.len() + 2) * PROBE_CUSTOMERS;
     let mut run = Run::start(options).await?;
-    let apart = run.recorder.workload.apart;
-    for (subject, per_edge) in [(apart.paced, PACED_PER_EDGE), (apart.daily, DAILY_PER_EDGE)] {
-        run.loads.push(pressing(&run, subject, per_edge));
-    }
+    let (daily, nobody) = (run.recorder.workload.apart.daily, |_| Caller::default());
+    let daily = Load::of(&run.recorder, daily, DAILY_PER_EDGE, DAILY_PAUSE, nobody);
+    run.loads.extend([contesting(&run), daily]);
     run.nemesis.play(&mut run.cluster, plan).await?;
     run.past_midnight().await;
     run.finish(Vec::new(), plan.kills()).await
@@ -313,9 +312,9 @@ pub async fn healthy(mut options: Options, time: Duration) -> Result<Verdict, Fa
 }
 
 /// Clients of one customer that want more than it may have.
-fn pressing(run: &Run, subject: usize, per_edge: usize) -> Load {
-    let caller = |_| Caller::default();
-    Load::of(&run.recorder, subject, per_edge, PRESSING_PAUSE, caller)
+fn contesting(run: &Run) -> Load {
+    let (paced, nobody) = (run.recorder.workload.apart.paced, |_| Caller::default());
+    Load::of(&run.recorder, paced, PACED_PER_EDGE, PACED_PAUSE, nobody)
 }
 
 fn hot(run: &Run) -> u32 {

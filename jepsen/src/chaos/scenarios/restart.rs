@@ -7,17 +7,15 @@ use super::super::clients::{Caller, Load};
 use super::super::cluster::until;
 use super::super::nemesis::PROBE_CUSTOMERS;
 use super::super::run::{Options, Run, SLOTS, Verdict};
-use super::{WARM_UP, hot, pressing, raised};
+use super::{WARM_UP, contesting, hot, raised};
 use std::sync::Arc;
 use std::time::Duration;
 use tollgate::local_cluster::NODES;
 use tollgate::output::Failure;
 
-/// Connections to each edge that come faster than a rate allows: together they ask for several times as much.
-const PRESSING_PER_EDGE: usize = 4;
-
-/// Between two new users of a slow rate at each edge: no move of a slot goes by without one.
-const NEWCOMER_PAUSE: Duration = Duration::from_millis(20);
+/// Between two new users of a slow rate at each edge, times the rounds: so they are some 5,000 in all. Beyond 10,000 of one
+/// customer they would share a bucket.
+const NEWCOMER_PAUSE_MS: u64 = 10;
 
 /// Slots that each node issues while all run, at least.
 const PART: u64 = SLOTS / NODES as u64;
@@ -30,8 +28,9 @@ pub async fn restart(mut options: Options, rounds: u64) -> Result<Verdict, Failu
     options.fresh = 2 * PROBE_CUSTOMERS;
     let mut run = Run::start(options).await?;
     let apart = run.recorder.workload.apart;
-    let pressing = pressing(&run, apart.paced, PRESSING_PER_EDGE);
-    let newcomers = Load::of(&run.recorder, apart.slow, 1, NEWCOMER_PAUSE, Caller::user);
+    let pressing = contesting(&run);
+    let pause = Duration::from_millis(NEWCOMER_PAUSE_MS.saturating_mul(rounds));
+    let newcomers = Load::of(&run.recorder, apart.slow, 1, pause, Caller::user);
     tokio::time::sleep(WARM_UP).await;
     let from_us = run.recorder.now_us();
     for _ in 0..rounds {
