@@ -33,8 +33,9 @@ const HOT_CONNECTIONS: usize = 4;
 /// edges and their clients share it, and a leader that gets no processor is deposed, rightly.
 const HOT_PER_SECOND: u32 = 5_000;
 
-/// Connections of the hasty customer, over both edges.
-const HASTY_CONNECTIONS: usize = 2;
+/// Connections of the hasty customer, over both edges. A few would only be slowed down, each waiting for its unit; of so many
+/// not all can be served in time.
+const HASTY_CONNECTIONS: usize = 128;
 
 /// Its checks per second: several times what its rate allows.
 const HASTY_PER_SECOND: u32 = 1_000;
