@@ -10,12 +10,13 @@ use crate::share::ASK_TTL_MS;
 use crate::time::Mono;
 use std::collections::VecDeque;
 
-/// Parts and their lines that are kept, of some 100 bytes each; the oldest makes room.
+/// Parts and their lines that are kept, of some 100 bytes each; the oldest makes room. Each edge has a part for each slot
+/// that moves, so this is enough for some 200 edges that are all early when a third of the slots does.
 const KEPT_MAX: usize = 65_536;
 /// So long a part is kept: its edge has said it again by then.
 const KEPT_MS: u64 = 1000;
-/// So long its asks are: the unit of an answer that comes too late is lost.
-const ASKS_KEPT_MS: u64 = ASK_TTL_MS - super::asks::ASK_WAIT_MS;
+/// So long its asks are, half of the time for the way there and back: the unit of an answer that comes too late is lost.
+const ASKS_KEPT_MS: u64 = (ASK_TTL_MS - super::asks::ASK_WAIT_MS) / 2;
 
 /// See the module's text.
 #[derive(Default)]

@@ -50,7 +50,7 @@ impl Refused {
 pub enum AskEnd {
     /// It may pass, now and once.
     Passes,
-    /// A share came: look into the cell again.
+    /// A share came, or another issuer: look into the cell again.
     LookAgain,
     /// The limit has too little.
     Refused(Refused),
@@ -146,10 +146,11 @@ impl Asks {
     }
 
     /// Ends every check that waits for the issuer of a slot.
-    pub(super) fn end_slot(&mut self, slot: Slot) -> Vec<AskNo> {
+    pub(super) fn end_slot(&mut self, slot: Slot) -> Vec<(AskNo, AccountId)> {
         let of_slot = |waiting: &Waiting| waiting.account.slot() == slot;
         let waiting = self.waiting.iter().filter(|(_, waiting)| of_slot(waiting));
-        let ended: Vec<AskNo> = waiting.map(|(number, _)| *number).collect();
+        let ended = waiting.map(|(number, waiting)| (*number, waiting.account.clone()));
+        let ended = ended.collect();
         self.waiting.retain(|_, waiting| !of_slot(waiting));
         ended
     }

@@ -51,7 +51,10 @@ impl<C: Cell> Sharer<C> {
             let (Some(to), epoch) = (hold.owner(), hold.route.epoch) else {
                 continue;
             };
-            if let Some(row) = hold.rows.get_mut(&account) {
+            if self.moves.is_ending(hold.route) {
+                // A share that it brought would come too late.
+                self.unsaid.insert(account);
+            } else if let Some(row) = hold.rows.get_mut(&account) {
                 let overrun = row.end_if_over(now);
                 self.counts.overrun = self.counts.overrun.saturating_add(overrun);
                 let line = row.line(now, &account);

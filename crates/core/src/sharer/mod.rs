@@ -306,11 +306,17 @@ impl<C: Cell> Sharer<C> {
             .entry(route.slot)
             .or_insert_with(|| Hold::new(now, route));
         if route.epoch > hold.route.epoch {
-            hold.handle_route(now, route);
-            for ask in self.asks.end_slot(route.slot) {
-                let end = AskEnd::Unanswered;
+            for (ask, account) in self.asks.end_slot(route.slot) {
+                // No issuer has failed a check that was never asked for.
+                let end = match hold.rows.get(&account) {
+                    Some(row) if row.cell.in_use().is_none() && !row.pace.was_asked(ask) => {
+                        AskEnd::LookAgain
+                    }
+                    _ => AskEnd::Unanswered,
+                };
                 self.outputs.push_back(Output::Asked { ask, end });
             }
+            hold.handle_route(now, route);
         }
         if hold.rejoin_at == Some(now) {
             self.rejoin_at = Some(now);

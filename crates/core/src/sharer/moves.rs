@@ -1,8 +1,8 @@
 //! [`Moves`]: slots that have another issuer, while answers of the one before are on their way here.
 //!
 //! Nothing is taken from a former issuer once an edge has rejoined. What it gave last would be lost, and of a slow rate that
-//! is the whole burst. So such a route waits for a moment, in which nothing more is asked. It is a table that came late: no
-//! bound rests on this. Next: [`super::hold`].
+//! is the whole burst. So such a route waits for a moment, in which nothing more is said of its slot. That is safe as a table
+//! that comes late is, **as long as the table's index waits with it** (I4). Next: [`super::hold`].
 
 use super::{Cell, Sharer};
 use crate::ids::Slot;
@@ -59,7 +59,7 @@ impl<C: Cell> Sharer<C> {
                 }
             }
         }
-        // Until then no keepalive that knows of a move extends anything.
+        // Until then no keepalive that knows of a move extends anything: the former issuer no longer answers for the slot.
         if self.moves.routes.is_empty() {
             self.routes_index = self.moves.index;
         }

@@ -16,6 +16,7 @@ mod figures;
 mod handover;
 mod issuer;
 mod messages;
+mod moves;
 mod node;
 mod observer;
 #[cfg(feature = "planted")]
