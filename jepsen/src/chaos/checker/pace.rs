@@ -42,7 +42,8 @@ pub(super) fn rate_is_never_passed(evidence: &Evidence, history: &[Operation]) -
             continue;
         }
         let admitted = checks.iter().filter(|o| o.outcome == Outcome::Ok);
-        let admitted: Vec<&Operation> = admitted.copied().collect();
+        // Side by side in memory: every pair of them is looked at.
+        let admitted: Vec<Operation> = admitted.map(|o| **o).collect();
         if let Some(words) = worst_stretch(&admitted, *rate) {
             finding.violation(words);
         }
@@ -72,7 +73,7 @@ pub(super) fn rate_is_never_passed(evidence: &Evidence, history: &[Operation]) -
 }
 
 /// Where most too much was admitted, if anywhere; `admitted` in the order of their answers.
-fn worst_stretch(admitted: &[&Operation], rate: Rate) -> Option<String> {
+fn worst_stretch(admitted: &[Operation], rate: Rate) -> Option<String> {
     let (mut over, mut worst) = (0, None);
     for first in admitted {
         // Whatever was asked since a question and is answered by a later answer was admitted in between.
