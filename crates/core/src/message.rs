@@ -546,6 +546,8 @@ pub struct Ask {
     pub account: AccountId,
     /// The units it needs.
     pub cost: Units,
+    /// For how long it has waited behind others at its edge, in ms: so much less it can wait at the issuer.
+    pub waited_ms: u64,
 }
 
 /// What an issuer tells an edge of its rates and permits.
@@ -624,4 +626,6 @@ pub struct AskAnswer {
     /// `None`: the check may pass, once, until [`crate::share::ASK_TTL_MS`] after it asked. Else asking again makes no
     /// sense before so many ms.
     pub retry_ms: Option<u64>,
+    /// Whether the issuer had too little when the ask came: what is slow then is the rate, not the way.
+    pub lacked: bool,
 }

@@ -234,6 +234,7 @@ fn demand() -> Demand {
         number: AskNo(9),
         account: account(),
         cost: 3,
+        waited_ms: 0,
     };
     Demand {
         boot: Boot(300),
@@ -254,6 +255,7 @@ fn shares_outcomes() -> Vec<SharesOutcome> {
     let answer = |retry_ms| AskAnswer {
         number: AskNo(9),
         retry_ms,
+        lacked: true,
     };
     vec![
         SharesOutcome::Lines(ShareLines {

@@ -5,7 +5,7 @@
 
 use super::row::Row;
 use crate::ids::{AskNo, Boot, Units};
-use crate::message::AskAnswer;
+use crate::message::{Ask, AskAnswer};
 use crate::rate::Bucket;
 use crate::share::{ASK_TTL_MS, Share};
 use crate::time::Mono;
@@ -18,7 +18,7 @@ pub const ASKS_MAX: usize = 8;
 /// served now asks again soon: further ones wait for their turn at their edges.
 pub const ACCOUNT_ASKS_MAX: usize = 512;
 
-/// How long an ask waits at most: the rest of what the edge allows is for the way there and back.
+/// How long a check waits at most, at its edge and here: the rest of what the edge allows is for the way there and back.
 pub(super) const ASK_WAIT_MS: u64 = 200;
 /// When a check may ask again that can never pass: the limit may be raised.
 pub(super) const RETRY_MS: u64 = 1000;
@@ -31,6 +31,8 @@ struct Waiting {
     number: AskNo,
     cost: Units,
     until: Mono,
+    /// Whether its units were not there at the first look.
+    lacked: bool,
 }
 
 /// See the module's text.
@@ -44,13 +46,8 @@ impl Asks {
     /// Takes one in; a repeat changes nothing, one too many makes room by the oldest of its edge, which then goes
     /// unanswered. Where too many edges wait it is refused at once: without an answer its edge would take this node for
     /// unreachable, and might let the check pass.
-    pub(super) fn push(
-        &mut self,
-        now: Mono,
-        boot: Boot,
-        number: AskNo,
-        cost: Units,
-    ) -> Option<AskAnswer> {
+    pub(super) fn push(&mut self, now: Mono, boot: Boot, ask: &Ask) -> Option<AskAnswer> {
+        let number = ask.number;
         let theirs = |waiting: &Waiting| waiting.boot == boot;
         if self.waiting.iter().any(|w| theirs(w) && w.number == number) {
             return None;
@@ -63,8 +60,10 @@ impl Asks {
         let waiting = Waiting {
             boot,
             number,
-            cost: cost.max(1),
-            until: now.plus_ms(ASK_WAIT_MS),
+            cost: ask.cost.max(1),
+            // Units that come later would be taken for a check that has given up.
+            until: now.plus_ms(ASK_WAIT_MS.saturating_sub(ask.waited_ms)),
+            lacked: false,
         };
         if self.waiting.len() >= ACCOUNT_ASKS_MAX {
             // By then none of those waits any more that do now.
@@ -124,7 +123,7 @@ impl Asks {
         let mut ahead: Units = 0;
         let mut next = None;
         let mut order = Order::new(std::mem::take(&mut self.waiting), rows);
-        while let Some(waiting) = order.next(rows) {
+        while let Some(mut waiting) = order.next(rows) {
             if ahead == 0 && own.take(now, waiting.cost) {
                 *served = served.saturating_add(1);
                 if let Some(row) = rows.get_mut(&waiting.boot) {
@@ -133,6 +132,7 @@ impl Asks {
                 answers.push((waiting.boot, waiting.passes()));
                 continue;
             }
+            waiting.lacked = true;
             let needed = ahead.saturating_add(waiting.cost);
             let wait_ms = waiting
                 .served_at(now, needed, own)
@@ -227,6 +227,7 @@ impl Waiting {
         AskAnswer {
             number: self.number,
             retry_ms: None,
+            lacked: self.lacked,
         }
     }
 
@@ -234,6 +235,7 @@ impl Waiting {
         AskAnswer {
             number: self.number,
             retry_ms: Some(retry_ms),
+            lacked: true,
         }
     }
 }
@@ -241,6 +243,16 @@ impl Waiting {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::account::AccountId;
+
+    fn ask(number: u64) -> Ask {
+        Ask {
+            number: AskNo(number),
+            account: AccountId::parse("live/acme/-/customer/pace/open").unwrap(),
+            cost: 1,
+            waited_ms: 0,
+        }
+    }
 
     #[test]
     fn asks_beyond_the_bound_are_refused_at_once() {
@@ -248,7 +260,7 @@ mod tests {
         let mut refused = 0;
         for edge in 0..70 {
             for number in 0..8 {
-                let answer = asks.push(Mono(1), Boot(edge), AskNo(number), 1);
+                let answer = asks.push(Mono(1), Boot(edge), &ask(number));
                 refused += usize::from(answer.is_some_and(|answer| answer.retry_ms.is_some()));
             }
         }
@@ -260,7 +272,7 @@ mod tests {
     fn the_edge_served_longest_ago_is_next_while_others_are_served() {
         let mut asks = Asks::default();
         for (number, edge) in [1, 2, 1, 3, 2, 1].into_iter().enumerate() {
-            asks.push(Mono(1), Boot(edge), AskNo(number as u64), 1);
+            asks.push(Mono(1), Boot(edge), &ask(number as u64));
         }
         let mut rows: BTreeMap<Boot, Row> =
             (1..4).map(|edge| (Boot(edge), Row::default())).collect();

@@ -97,6 +97,7 @@ impl Divider {
         lines.answers.push(AskAnswer {
             number: ask.number,
             retry_ms,
+            lacked: retry_ms.is_some(),
         });
         self.counts.crowded = self.counts.crowded.saturating_add(1);
         Some(common)

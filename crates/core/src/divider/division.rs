@@ -11,8 +11,8 @@ use super::contacts::Contacts;
 use super::mode::Mode;
 use super::row::{Row, Told};
 use super::targets::{self, Asker};
-use crate::ids::{AskNo, Boot, ContactNo, Rev, Units};
-use crate::message::{AskAnswer, DemandLine};
+use crate::ids::{Boot, ContactNo, Rev, Units};
+use crate::message::{Ask, AskAnswer, DemandLine};
 use crate::rate::{Bucket, Rate};
 use crate::share::{Bound, DIVIDE_MS, Share};
 use crate::time::Mono;
@@ -195,24 +195,18 @@ impl Division {
     }
 
     /// A check of an edge asks for units. Answered at once where too many wait.
-    pub(super) fn ask(
-        &mut self,
-        now: Mono,
-        boot: Boot,
-        number: AskNo,
-        cost: Units,
-    ) -> Option<AskAnswer> {
-        let possible = self.possible(cost);
+    pub(super) fn ask(&mut self, now: Mono, boot: Boot, ask: &Ask) -> Option<AskAnswer> {
+        let possible = self.possible(ask.cost);
         self.rows.entry(boot).or_default().note_ask(now, possible);
         // Edges tell of their largest checks only: that they have cheap ones shows when those ask.
-        if Mode::are_too_many(self.bound.whole(), cost.max(1)) {
+        if Mode::are_too_many(self.bound.whole(), ask.cost.max(1)) {
             self.cheap_until = now.plus_ms(CHEAP_MS);
             if let Mode::Recalled(_) = self.mode {
                 (self.mode, self.divided_at) = (Mode::Shared, None);
                 self.beat.hurry(now);
             }
         }
-        self.asks.push(now, boot, number, cost)
+        self.asks.push(now, boot, ask)
     }
 
     /// Serves a check of an account that found no room from what is left here, or says when to ask again, in ms: it does

@@ -83,6 +83,7 @@ mod tests {
             number: AskNo(1),
             account: AccountId::parse("live/acme/-/customer/pace/open").unwrap(),
             cost: 1,
+            waited_ms: 0,
         };
         SlotDemand {
             slot: Slot::of("acme"),

@@ -300,7 +300,7 @@ impl Divider {
             .filter(|ask| is_present && takes(&ask.account))
         {
             if let Some(division) = self.division(now, view, &ask.account) {
-                let refused = division.ask(now, boot, ask.number, ask.cost);
+                let refused = division.ask(now, boot, ask);
                 touched.insert(&ask.account);
                 if let Some(answer) = refused {
                     self.answer(now, boot, (part.slot, part.epoch), answer);

@@ -18,8 +18,8 @@ const USED_UP_PERCENT: u64 = 99;
 const WANTED_PERCENT: u64 = 115;
 /// It does down to so many.
 const STILL_WANTED_PERCENT: u64 = 100;
-/// Caps with room for so many checks each run over too seldom to matter.
-const ROOMY_CHECKS: u64 = 8;
+/// Caps with room for so many checks each, or batches of them, run over too seldom to matter.
+const ROOMY_CLUMPS: u64 = 8;
 /// No rate below so many units an hour (one a second) does: its shares would move before they had a whole unit.
 const USED_UP_PER_HOUR_MIN: u64 = 3600;
 
@@ -74,15 +74,16 @@ impl Mode {
     /// only what shares would serve well: nothing if some have room for a single check, else what is [usable](targets::usable).
     fn wanted_of_shares(self, whole: Share, askers: &[Asker], has_cheap: bool) -> u64 {
         let wanted = targets::sum(askers.iter().map(|asker| asker.want));
-        let costs = targets::sum(askers.iter().map(|asker| asker.cost));
+        let clumps = targets::sum(askers.iter().map(|asker| asker.clump));
         let cap = self.divided(whole).cap;
         let cannot_ask = |asker: &Asker| asker.needs_share || Self::are_too_many(whole, asker.cost);
-        if cap >= costs.saturating_mul(ROOMY_CHECKS) || has_cheap || askers.iter().any(cannot_ask) {
+        if cap >= clumps.saturating_mul(ROOMY_CLUMPS) || has_cheap || askers.iter().any(cannot_ask)
+        {
             wanted
         } else if targets::is_too_small(cap, askers, false) {
             0
         } else {
-            targets::usable(wanted, cap, costs)
+            targets::usable(wanted, cap, clumps)
         }
     }
 

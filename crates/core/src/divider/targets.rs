@@ -91,7 +91,8 @@ pub(super) fn of_used_up_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
     let least = least_want(budget, askers);
     let want = |(asker, part): (&Asker, &Share)| {
         let beyond = asker.want.saturating_sub(least);
-        least.saturating_add(usable(beyond, part.cap, asker.clump))
+        // A third at least: who has large batches is not to be starved for it.
+        least.saturating_add(usable(beyond, part.cap, asker.clump.min(part.cap)))
     };
     let wants: Vec<u64> = askers.iter().zip(&parts).map(want).collect();
     let refills = with_surplus(budget, &wants, 1);
@@ -102,13 +103,10 @@ pub(super) fn of_used_up_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
 }
 
 /// How much of a want may be given with little running over: `n / (n + 2)` of it, where the cap has room for `n` clumps;
-/// a third where it has less than for one. Measured for clumps at random times.
+/// `n / 3` where that is less than one. Measured for clumps at random times.
 pub(super) fn usable(want: u64, cap: Units, clump: Units) -> u64 {
-    scaled(
-        want,
-        cap,
-        cap.saturating_add(clump.min(cap).saturating_mul(2)),
-    )
+    let whole = cap.max(clump).saturating_add(clump.saturating_mul(2));
+    scaled(want, cap, whole)
 }
 
 /// See [`LEAST_PART`].
@@ -243,8 +241,17 @@ mod tests {
 
     #[test]
     fn no_clump_takes_more_than_two_thirds_of_a_want() {
-        let usable = [1, 15, 30, u64::MAX].map(|clump| usable(960, 30, clump));
-        assert_eq!(usable, [900, 480, 320, 320]);
+        let whole = Share {
+            refill: Rate::per_hour(1_000_000).unwrap(),
+            cap: 60,
+        };
+        let refill = |clump| {
+            let mut askers = askers(&[5_000_000, 600_000]);
+            askers[1].clump = clump;
+            of_used_up_rate(whole, &askers)[1].refill.units_per_hour()
+        };
+        let refills = [1, 15, 30, u64::MAX].map(refill);
+        assert_eq!(refills, [500_000, 305_000, 206_666, 206_666]);
     }
 
     #[test]

@@ -84,7 +84,7 @@ impl<C: Cell> Sharer<C> {
             if let Some((account, end)) = self.asks.answer(now, answer, rev) {
                 let hold = self.slots.get_mut(&slot);
                 if let Some(row) = hold.and_then(|hold| hold.rows.get_mut(&account)) {
-                    row.pace.note_answer(now, end);
+                    row.pace.note_answer(now, answer.lacked);
                 }
                 self.end_ask(now, answer.number, &account, end);
             }
@@ -141,7 +141,7 @@ impl<C: Cell> Sharer<C> {
                 self.outputs.push_back(Output::Asked { ask, end });
             }
         }
-        self.ask_next(account);
+        self.ask_next(now, account);
     }
 
     /// Ends checks that waited too long. One that was not even asked for is refused if its issuer is there: a

@@ -19,8 +19,8 @@ const BEHIND_MAX: usize = 1024;
 /// A refusal is remembered for this long at most: the limit may be raised.
 const REFUSAL_MS: u64 = 1000;
 
-/// For so long after a refusal, checks that wait in vain behind others are put down to the rate: it is remembered for up to
-/// half of that, and nobody asks meanwhile.
+/// For so long after the issuer had too little, checks that wait in vain behind others are put down to the rate: a refusal is
+/// remembered for up to half of that, and nobody asks meanwhile.
 const PRESSED_MS: u64 = 2 * REFUSAL_MS;
 
 /// The issuer's word that a rate has too little.
@@ -98,6 +98,12 @@ impl Asks {
         self.last
     }
 
+    /// For how long a check has waited.
+    pub(super) fn waited_ms(&self, now: Mono, number: AskNo) -> u64 {
+        let waiting = self.waiting.get(&number);
+        waiting.map_or(0, |waiting| now.since_ms(waiting.since))
+    }
+
     /// Takes an answer in; `None` where the check has ended before. `rev` tells the newest share of an account's cell.
     pub(super) fn answer(
         &mut self,
@@ -168,8 +174,8 @@ pub(super) struct Pace {
     refused: Refused,
     /// When the issuer last answered one.
     answered_at: Option<Mono>,
-    /// When it last refused one.
-    refused_at: Option<Mono>,
+    /// When it last had too little for one.
+    lacked_at: Option<Mono>,
 }
 
 impl Pace {
@@ -180,7 +186,7 @@ impl Pace {
             behind: Vec::new(),
             refused: Refused::all(Mono(0)),
             answered_at: None,
-            refused_at: None,
+            lacked_at: None,
         }
     }
 
@@ -219,10 +225,10 @@ impl Pace {
     }
 
     /// The issuer has answered one.
-    pub(super) fn note_answer(&mut self, now: Mono, end: AskEnd) {
+    pub(super) fn note_answer(&mut self, now: Mono, lacked: bool) {
         self.answered_at = Some(now);
-        if let AskEnd::Refused(_) = end {
-            self.refused_at = Some(now);
+        if lacked {
+            self.lacked_at = Some(now);
         }
     }
 
@@ -236,7 +242,7 @@ impl Pace {
     pub(super) fn was_crowded_out(&self, now: Mono, number: AskNo) -> bool {
         !self.asked.contains(&(number, true))
             && self
-                .refused_at
+                .lacked_at
                 .is_some_and(|at| now.since_ms(at) <= PRESSED_MS)
     }
 
@@ -269,7 +275,7 @@ mod tests {
     fn only_checks_behind_others_are_crowded_out_however_many_have_given_up_before() {
         let (mut pace, now) = (Pace::new(), Mono(5000));
         let refused = AskEnd::Refused(Refused::all(now));
-        pace.note_answer(now, refused);
+        pace.note_answer(now, true);
         pace.note_end(AskNo(0), refused);
         for number in 1..=3 {
             pace.push(AskNo(number), 1);

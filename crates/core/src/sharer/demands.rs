@@ -89,7 +89,7 @@ impl<C: Cell> Sharer<C> {
     }
 
     /// Asks for as many checks of an account as may be under way. Permits are not asked for: their share grows.
-    pub(super) fn ask_next(&mut self, account: &AccountId) {
+    pub(super) fn ask_next(&mut self, now: Mono, account: &AccountId) {
         let slot = account.slot();
         let Some(hold) = self.slots.get_mut(&slot) else {
             return;
@@ -113,6 +113,7 @@ impl<C: Cell> Sharer<C> {
                 number,
                 account: account.clone(),
                 cost,
+                waited_ms: self.asks.waited_ms(now, number),
             };
             self.outbox.ask(to, (slot, epoch), ask);
         }

@@ -1,6 +1,7 @@
 //! [`Meter`]: how much the checks of an account want, smoothed: what may be chance moves it slowly, what cannot be moves
 //! it fast, and when they stop it is nothing at once.
 
+use super::clumps::Clumps;
 use crate::ids::Units;
 use crate::time::Mono;
 
@@ -71,10 +72,8 @@ pub(super) struct Meter {
     last: (Mono, u64),
     /// The readings since which twice as much comes as before, and the demand before them.
     rise: Option<(Stretch, u64)>,
-    /// Units that come together, as in a batch or a costly check: chance is reckoned in those.
-    clump: Units,
-    /// What the last two readings brought.
-    readings: [Units; 2],
+    /// Chance is reckoned in those.
+    clumps: Clumps,
     /// When the demand last changed by more than chance does.
     leapt_at: Option<Mono>,
 }
@@ -88,8 +87,7 @@ impl Meter {
             last: (now, 0),
             rise: None,
             leapt_at: None,
-            clump: 1,
-            readings: [0; 2],
+            clumps: Clumps::default(),
         }
     }
 
@@ -100,7 +98,7 @@ impl Meter {
 
     /// Units that come together.
     pub(super) fn clump(&self) -> Units {
-        self.clump
+        self.clumps.size()
     }
 
     /// Whether the demand just changed by more than chance does.
@@ -115,13 +113,14 @@ impl Meter {
         if ms == 0 {
             return false;
         }
-        self.note_clump(came);
-        let clump = self.clump.max(cost);
+        self.clumps.note(came, ms);
+        // One that is taken for too large would hide a leap.
+        let clump = self.clumps.seen_alone().max(cost);
         if came == 0 && self.has_stopped(now, clump) {
             let leapt_at = (self.demand() > 0).then_some(now).or(self.leapt_at);
             *self = Self {
                 leapt_at,
-                clump: self.clump,
+                clumps: self.clumps,
                 ..Self::new(now, wanted)
             };
             return false;
@@ -156,20 +155,6 @@ impl Meter {
             self.last = (now, self.demand());
         }
         came > 0
-    }
-
-    /// Units between two empty readings are a clump, of which half is believed; units that follow others speak against clumps.
-    fn note_clump(&mut self, came: Units) {
-        let [before, last] = self.readings;
-        self.readings = [last, came];
-        self.clump = match (before, last, came) {
-            (0, 1.., 0) => self.clump.midpoint(last).min(last),
-            (_, 1.., 1..) => self
-                .clump
-                .saturating_sub(self.clump.div_ceil(FADING_PART))
-                .max(1),
-            _ => self.clump,
-        };
     }
 
     fn has_stopped(&self, now: Mono, clump: Units) -> bool {

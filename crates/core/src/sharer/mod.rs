@@ -12,6 +12,7 @@
 
 mod answers;
 mod asks;
+mod clumps;
 mod contact;
 mod demands;
 mod hold;
@@ -237,7 +238,7 @@ impl<C: Cell> Sharer<C> {
         }
         let number = self.asks.draw(now, account, cost, row.rev());
         row.pace.push(number, cost);
-        self.ask_next(account);
+        self.ask_next(now, account);
         Want::Waits(number)
     }
 

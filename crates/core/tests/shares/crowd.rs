@@ -43,6 +43,7 @@ impl Issuer {
             number: AskNo(address.into()),
             account: account(customer, address),
             cost: 1,
+            waited_ms: 0,
         });
         let asks: Vec<Ask> = asks.collect();
         let mut passed = 0;
@@ -142,6 +143,7 @@ fn whose_bucket_was_not_handed_over_has_no_second_burst_from_the_common_one() {
         number: AskNo(address.into()),
         account: account(ACME, address),
         cost: BURST,
+        waited_ms: 0,
     };
     issuer.hear((4 * room..4 * room + 1000).map(costly).collect());
     while issuer.divider.poll().is_some() {}

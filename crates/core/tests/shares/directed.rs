@@ -318,6 +318,7 @@ fn a_check_that_wants_less_than_was_refused_is_asked_for() {
     let answer = AskAnswer {
         number,
         retry_ms: Some(60_000),
+        lacked: true,
     };
     let lines = ShareLines {
         epoch: world.ledger.route(slot()).epoch,

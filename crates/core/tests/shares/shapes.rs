@@ -206,10 +206,12 @@ fn figures_of_rates_that_are_pressed_in_batches() {
     assert!(used.iter().all(|used| *used >= 92.0));
 }
 
-/// Where every cap runs over between its batches, no edge can use what another loses. The bounds are what was reached, and
-/// miss the goal of 92 %.
+/// Every cap would run over between its batches, and no edge could use what another loses: checks ask until far more is wanted.
 #[test]
 fn figures_of_large_batches_at_all_edges() {
-    assert!(pressed((100, 100), &[40, 40, 40], [10, 10]) >= 90.0);
-    assert!(pressed((100, 100), &[60, 60, 60], [30, 30]) >= 80.0);
+    for batch in [10, 30, 50] {
+        for want in [40, 60, 80, 100, 130, 200] {
+            assert!(pressed((100, 100), &[want; EDGES], [batch; 2]) >= 92.0);
+        }
+    }
 }

@@ -138,6 +138,7 @@ async fn frames_that_are_none_close_the_connection_and_nothing_else() {
         number: AskNo(1),
         account: AccountId::parse("live/acme/-/customer/burst/open").unwrap(),
         cost: 1,
+        waited_ms: 0,
     };
     let part = SlotDemand {
         slot: Slot::of("acme"),

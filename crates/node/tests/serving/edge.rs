@@ -208,6 +208,7 @@ impl Edge {
             number: AskNo(ask),
             account: account.clone(),
             cost: 1,
+            waited_ms: 0,
         };
         let demand = Demand {
             boot: self.boot,
