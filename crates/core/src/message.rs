@@ -499,6 +499,8 @@ pub struct SlotDemand {
     pub lines: Vec<DemandLine>,
     /// Checks that found nothing in their cells.
     pub asks: Vec<Ask>,
+    /// Asks that were served, of checks that did not pass after all and never will by that answer.
+    pub unused: Vec<(AccountId, AskNo)>,
 }
 
 /// What an edge holds of former epochs of a slot.

@@ -162,6 +162,10 @@ faults! {
     keepalive_extends_a_lost_slot,
     /// The answer to an ask lets every check pass that it reaches.
     ask_answer_used_twice,
+    /// Units of a check that did not pass after all come back whole, however long they were away.
+    unused_units_come_back_whole,
+    /// They come back with each message that says so.
+    unused_units_come_back_twice,
     /// An edge says that it keeps to fewer permits while more are in use.
     permits_acknowledged_in_use,
     /// A node reads its clock before it waits for a frame, and counts from there.

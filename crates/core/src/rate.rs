@@ -138,6 +138,11 @@ impl fmt::Display for Rate {
     }
 }
 
+/// So many units in [parts](Bucket::parts).
+pub(crate) fn parts_of(units: Units) -> u64 {
+    units.saturating_mul(MS_PER_HOUR)
+}
+
 /// Units that come back at a rate, up to a cap. Over any time T it gives at most `cap + refill · T`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bucket {
@@ -206,7 +211,7 @@ impl Bucket {
 
     /// Puts units in that another bucket paid for; what does not fit is lost.
     pub fn put(&mut self, now: Mono, units: Units) {
-        self.put_parts(now, units.saturating_mul(MS_PER_HOUR));
+        self.put_parts(now, parts_of(units));
     }
 
     /// What is in it, in parts of a unit: one unit an hour brings one in a millisecond.

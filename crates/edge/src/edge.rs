@@ -13,6 +13,7 @@ use crate::driver::{ANSWERS_MS, ASKS_MAX, Ask, Driver, EVENTS_MAX, Inputs, Told,
 use crate::held::Permits;
 use crate::journal::{Journal, JournalEntry, JournalError};
 use crate::link::{Introduction, Link};
+use crate::passes::{Pass, Passes};
 use crate::principal::{LimitCell, Principal};
 use crate::purse::{Passed, Purse, Short};
 use crate::reservations::{ReservationId, SettleError};
@@ -29,7 +30,6 @@ use tokio::time::Instant;
 use tollgate_core::account::AccountId;
 use tollgate_core::ids::{Nonce, Units};
 use tollgate_core::message::PrincipalLimit;
-use tollgate_core::share::ASK_TTL_MS;
 use tollgate_core::time::Mono;
 use tollgate_wire::identity::Role;
 use tollgate_wire::quic::{Endpoint, ListenError};
@@ -390,13 +390,31 @@ impl Edge {
         take: impl Fn(&Purse, Mono, Passed) -> Result<T, Short>,
         otherwise: Otherwise,
     ) -> (Decision, Option<T>) {
-        let (mut decision, mut cold, mut taken) = self.look(request, mode, |purse, now| {
+        let (decision, cold, taken) = self.look(request, mode, |purse, now| {
             take(purse, now, Passed::default())
         });
         // Most calls end here: no deadline is computed for them.
         if cold.is_none() {
             return (decision, taken);
         }
+        let (first, mut passes) = ((decision, cold), Passes::new(&self.asks));
+        let waited = self.wait_for(first, request, (mode, otherwise), take, &mut passes);
+        let (decision, taken) = waited.await;
+        if decision.is_allowed() {
+            passes.use_up();
+        }
+        (decision, taken)
+    }
+
+    /// The rest of [`Edge::wait`], where its first look lacked something.
+    async fn wait_for<T>(
+        &self,
+        (mut decision, mut cold): (Decision, Option<Lacking>),
+        request: &CheckRequest<'_>,
+        (mode, otherwise): (Mode, Otherwise),
+        take: impl Fn(&Purse, Mono, Passed) -> Result<T, Short>,
+        passes: &mut Passes<'_>,
+    ) -> (Decision, Option<T>) {
         let goes_on = otherwise != Otherwise::Refuse;
         if goes_on
             && (matches!(cold, Some(Lacking::Ready)) || self.is_in_vain(request, &decision.outcome))
@@ -405,8 +423,6 @@ impl Edge {
             return (decision, None);
         }
         let deadline = Instant::now() + self.cold_deadline;
-        // Rates whose issuer let this check pass, and until when.
-        let (mut passed, mut passed_until) = (Passed::default(), Mono(u64::MAX));
         let mut lacked = Passed::default();
         while let Some(lacking) = cold {
             // The rate whose issuer refused this check, and when it may come again.
@@ -421,7 +437,7 @@ impl Edge {
             } else {
                 let (wake, woken) = oneshot::channel();
                 let asks_for = lacking.rate();
-                if let Some(limit) = asks_for {
+                if let Some((limit, _)) = asks_for {
                     lacked.add(limit);
                 }
                 let asked_at = clock::now();
@@ -436,12 +452,17 @@ impl Edge {
                     decision.outcome = outcome;
                     break;
                 }
-                if let (Ok(Ok(Told::Passes)), Some(limit)) = (&told, asks_for) {
-                    passed.add(limit);
-                    passed_until = passed_until.min(asked_at.plus_ms(ASK_TTL_MS));
-                }
-                if let Ok(Ok(Told::TooFast(retry_ms))) = told {
-                    too_fast = asks_for.map(|limit| (limit, retry_ms));
+                match (&told, asks_for) {
+                    (&Ok(Ok(Told::Passes(ask))), Some((limit, account))) => passes.add(Pass {
+                        limit,
+                        account,
+                        ask,
+                        asked_at,
+                    }),
+                    (&Ok(Ok(Told::TooFast(retry_ms))), Some((limit, _))) => {
+                        too_fast = Some((limit, retry_ms));
+                    }
+                    _ => {}
                 }
                 match told {
                     // Whoever has a share has an answer of its own.
@@ -449,14 +470,13 @@ impl Edge {
                     told => matches!(told, Ok(Ok(_))),
                 }
             };
-            if clock::now() >= passed_until {
-                (passed, passed_until) = (Passed::default(), Mono(u64::MAX));
-            }
+            let passed = passes.valid(clock::now());
             let mode = match mode {
                 Mode::Peek => Mode::Peek,
                 Mode::Take | Mode::Again { .. } => Mode::Again { passed, lacked },
             };
             // Also when nobody woke it: it may be there by now.
+            let taken;
             (decision, cold, taken) =
                 self.look(request, mode, |purse, now| take(purse, now, passed));
             if let (Some(_), Some((limit, retry_ms))) = (&cold, too_fast) {
@@ -850,10 +870,10 @@ enum Lacking {
 }
 
 impl Lacking {
-    /// The rate that its issuer is asked for.
-    fn rate(&self) -> Option<usize> {
+    /// The rate that its issuer is asked for: its place in the plan, and its account.
+    fn rate(&self) -> Option<(usize, AccountId)> {
         match self {
-            Self::Pace { limit, .. } => Some(*limit),
+            Self::Pace { limit, account, .. } => Some((*limit, account.clone())),
             _ => None,
         }
     }

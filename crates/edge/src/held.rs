@@ -101,7 +101,11 @@ impl Held {
                 Short::Pace(permits.get(index).map_or(0, |(limit, ..)| *limit), None)
             }
             LimitShort::Rate { index, short } => {
-                Short::Pace(limit_of(&places(&rates), index), wait_ms(short))
+                // Permits first: they take longer to come than the word of a rate's issuer lasts.
+                match permits.iter().find(|(.., cell)| cell.level() < PERMITS) {
+                    Some((limit, ..)) => Short::Pace(*limit, None),
+                    None => Short::Pace(limit_of(&places(&rates), index), wait_ms(short)),
+                }
             }
         })?;
         let account_of = |limit: usize| principal.who().limits[limit].account.clone();

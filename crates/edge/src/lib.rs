@@ -31,6 +31,7 @@ mod held;
 mod hot;
 mod journal;
 mod link;
+mod passes;
 mod principal;
 mod principals;
 mod purse;

@@ -242,6 +242,16 @@ impl ShareCell {
         stands.then(|| Mono(word.comes_at.load(Ordering::Relaxed)).since_ms(now))
     }
 
+    /// When the issuer will have units for such a check, by its last refusal; that may no longer stand.
+    pub(crate) fn issuer_has_at(&self, cost: Units) -> Mono {
+        let is_meant = cost >= self.word.refused_cost.load(Ordering::Relaxed);
+        Mono(if is_meant {
+            self.word.comes_at.load(Ordering::Relaxed)
+        } else {
+            0
+        })
+    }
+
     /// How long until the share here has so many units of a rate, in ms; `None` where it never will.
     pub(crate) fn comes_in_ms(&self, units: Units) -> Option<u64> {
         let Shared::Rate(cell) = &self.units else {

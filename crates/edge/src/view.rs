@@ -14,7 +14,7 @@ use crate::principal::{LimitCell, Principal};
 use crate::principals::{Pinned, Principals};
 use crate::purse::{Passed, Purse, Short};
 use crate::reservations::Reservations;
-use crate::share::Shared;
+use crate::share::{ShareCell, Shared};
 use crate::sources::Sources;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -242,7 +242,7 @@ impl View {
         stale_ms: u64,
         short: Short,
         principal: &Principal,
-        cost: Units,
+        units: Units,
         mode: Mode,
     ) -> Answer {
         let Short::Pace(limit, wait_ms) = short else {
@@ -254,7 +254,7 @@ impl View {
             return self.cold(Some(stale_ms), Cold::NotReady);
         };
         let (reason, cost) = match cell.units() {
-            Shared::Rate(_) => (Reason::RateLimited, cost),
+            Shared::Rate(_) => (Reason::RateLimited, units),
             Shared::Permits(_) => (Reason::ConcurrencyExceeded, PERMITS),
         };
         let refused = |retry| self.final_answer(Some(stale_ms), reason, retry).by(limit);
@@ -277,16 +277,23 @@ impl View {
         if let Some(retry) = cell.refused_for_ms(now, cost) {
             return refused(Some(sooner(retry, wait_ms)));
         }
-        if let Some((rate, retry)) = refused_by_a_rate(principal, now, cost, passed) {
-            let answer = self.final_answer(Some(stale_ms), Reason::RateLimited, Some(retry));
-            return answer.by(rate);
+        let mut first = limit;
+        if let Some((place, rate)) = slowest_rate(principal, now, units, passed) {
+            if let Some(retry) = rate.refused_for_ms(now, units) {
+                let retry = Some(sooner(retry, rate.comes_in_ms(units)));
+                let answer = self.final_answer(Some(stale_ms), Reason::RateLimited, retry);
+                return answer.by(place);
+            }
+            if place != limit && !cell.is_of_permits() {
+                first = place;
+            }
         }
         let answer = match wait_ms {
             Some(_) => refused(wait_ms),
             None => self.cold(Some(stale_ms), Cold::Paced(limit)),
         };
         // A look asks for nothing.
-        let cold = (mode != Mode::Peek).then_some(Cold::Paced(limit));
+        let cold = (mode != Mode::Peek).then_some(Cold::Paced(first));
         Answer { cold, ..answer }
     }
 
@@ -723,24 +730,29 @@ fn sooner(issuer_ms: u64, share_ms: Option<u64>) -> u64 {
     share_ms.map_or(issuer_ms, |share_ms| share_ms.min(issuer_ms))
 }
 
-/// A rate of the caller that has too little, and whose issuer said so, by its place in the plan, and when it will have
-/// more, in ms. Whoever asked another rate's issuer to let the check pass would spend that unit for nothing. Those that let it
-/// pass have given it theirs.
+/// The caller's rate that has too little for longest, by its issuer's last word, and its place in the plan. It goes first:
+/// units of another would be taken for nothing. Those that let the check pass have given it theirs.
 #[cold]
-fn refused_by_a_rate(
+fn slowest_rate(
     principal: &Principal,
     now: Mono,
     cost: Units,
     passed: Passed,
-) -> Option<(usize, u64)> {
+) -> Option<(usize, &ShareCell)> {
     let cells = principal.cells().enumerate();
-    let mut asked = cells.filter(|(limit, _)| !passed.has(*limit));
-    asked.find_map(|(limit, (_, cell))| match cell {
-        LimitCell::Share(cell) if !cell.is_of_permits() && cell.level() < cost => {
-            let retry = cell.refused_for_ms(now, cost)?;
-            Some((limit, sooner(retry, cell.comes_in_ms(cost))))
+    let short = cells.filter_map(|(limit, (_, cell))| match cell {
+        LimitCell::Share(cell) if !(passed.has(limit) || cell.is_of_permits()) => {
+            let is_refused =
+                cell.issuer_has_at(cost) > now || cell.refused_for_ms(now, cost).is_some();
+            (is_refused && cell.level() < cost).then_some((limit, cell))
         }
         _ => None,
+    });
+    short.max_by_key(|(_, cell)| {
+        (
+            cell.refused_for_ms(now, cost).is_some(),
+            cell.issuer_has_at(cost),
+        )
     })
 }
 
@@ -909,6 +921,13 @@ mod tests {
             (Reason::RateLimited, Some(1)),
             "not by the first, which could be asked"
         );
+        // The refusal is over, as the limit may have been raised.
+        parts.shares[1].1.refuse(Refused {
+            cost: 1,
+            until: Mono(0),
+            comes_at: Mono(u64::MAX),
+        });
+        assert_eq!(answer().cold, Some(Cold::Paced(1)));
     }
 
     #[test]

@@ -117,6 +117,8 @@ pub struct IssuerCounts {
     pub served: AtomicU64,
     /// Checks that they refused.
     pub refused: AtomicU64,
+    /// Checks that they served, and that did not pass after all.
+    pub unused: AtomicU64,
     /// Times that a rate was found used up.
     pub used_up: AtomicU64,
     /// Times that the shares of a rate were recalled.
@@ -512,8 +514,10 @@ impl Issuing {
             used_up,
             recalled,
             inherited,
+            unused,
             ..
         } = self.divider.counts();
+        self.counts.unused.store(unused, Ordering::Relaxed);
         self.counts.shares.store(shares, Ordering::Relaxed);
         self.counts.used_up.store(used_up, Ordering::Relaxed);
         self.counts.recalled.store(recalled, Ordering::Relaxed);

@@ -247,6 +247,7 @@ fn demand() -> Demand {
             }),
             lines: vec![line],
             asks: vec![ask],
+            unused: vec![(account(), AskNo(8))],
         }],
     }
 }

@@ -4,6 +4,7 @@
 //! again makes sense. Decides about one bucket; what is in it, [`super::division`] says.
 
 use super::row::Row;
+use super::served::Served;
 use crate::ids::{AskNo, Boot, Units};
 use crate::message::{Ask, AskAnswer};
 use crate::rate::Bucket;
@@ -40,6 +41,7 @@ struct Waiting {
 pub(super) struct Asks {
     /// In the order they came.
     waiting: Vec<Waiting>,
+    pub(super) served: Served,
 }
 
 impl Asks {
@@ -129,6 +131,8 @@ impl Asks {
                 if let Some(row) = rows.get_mut(&waiting.boot) {
                     row.serve(now, *served);
                 }
+                let ask = (waiting.boot, waiting.number);
+                self.served.note(now, whole.refill, ask, waiting.cost);
                 answers.push((waiting.boot, waiting.passes()));
                 continue;
             }

@@ -10,8 +10,9 @@ use super::beat::Beat;
 use super::contacts::Contacts;
 use super::mode::Mode;
 use super::row::{Row, Told};
+use super::served::Served;
 use super::targets::{self, Asker};
-use crate::ids::{Boot, ContactNo, Rev, Units};
+use crate::ids::{AskNo, Boot, ContactNo, Rev, Units};
 use crate::message::{Ask, AskAnswer, DemandLine};
 use crate::rate::{Bucket, Rate};
 use crate::share::{Bound, DIVIDE_MS, Share};
@@ -169,6 +170,7 @@ impl Division {
             let fills_ms = emptied.ms_until(now, before.cap).unwrap_or(0);
             self.keep_until(now.plus_ms(fills_ms));
             self.bound = bound;
+            self.asks.served = Served::default();
             self.fastest = self.fastest.max(bound.whole().refill);
             if let Mode::Recalled(_) = self.mode {
                 self.mode = Mode::Shared;
@@ -207,6 +209,13 @@ impl Division {
             }
         }
         self.asks.push(now, boot, ask)
+    }
+
+    /// A check that was served from here did not pass after all.
+    pub(super) fn take_back(&mut self, now: Mono, ask: (Boot, AskNo)) {
+        let rate = self.bound.whole().refill;
+        let parts = self.asks.served.take_back(now, rate, ask);
+        self.own.put_parts(now, parts);
     }
 
     /// Serves a check of an account that found no room from what is left here, or says when to ask again, in ms: it does
@@ -311,6 +320,10 @@ impl Division {
                 &mut self.rows,
                 &mut self.served,
             );
+            if self.is_over() {
+                // Shares of a higher limit bring more than this one says.
+                self.asks.served = Served::default();
+            }
         } else {
             (seen.answers, next) = self.asks.refuse((now, look.is_beginning), DIVIDE_MS);
         }
@@ -346,6 +359,11 @@ impl Division {
     fn given(&self) -> Share {
         let counted = self.rows.values().map(Row::counted);
         counted.fold(Share::NONE, Share::plus)
+    }
+
+    /// Whether that is more than there is, since the limit was lowered.
+    fn is_over(&self) -> bool {
+        !self.given().less(self.bound.whole()).is_none()
     }
 
     /// What is left here is what is not given away.
@@ -386,8 +404,7 @@ impl Division {
                 }
             }
         };
-        // More than there is since the limit was lowered.
-        let is_over = !self.given().less(whole).is_none();
+        let is_over = self.is_over();
         let mut parts = parts.into_iter();
         for (boot, row) in &mut self.rows {
             let part = if asks(boot, row) { parts.next() } else { None };

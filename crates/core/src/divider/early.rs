@@ -30,7 +30,7 @@ pub(super) struct Early {
 /// A part and its lines.
 fn size(part: &SlotDemand) -> usize {
     let held = part.rejoin.as_ref().map_or(0, |rejoin| rejoin.held.len());
-    let lines = [held, part.lines.len(), part.asks.len()];
+    let lines = [held, part.lines.len(), part.asks.len(), part.unused.len()];
     lines.into_iter().fold(1, usize::saturating_add)
 }
 
@@ -91,6 +91,7 @@ mod tests {
             rejoin: None,
             lines: Vec::new(),
             asks: vec![ask],
+            unused: Vec::new(),
         }
     }
 

@@ -27,6 +27,7 @@ mod handover;
 mod mode;
 mod outbox;
 mod row;
+mod served;
 mod targets;
 mod tenure;
 
@@ -87,6 +88,8 @@ pub struct Counts {
     pub served: u64,
     /// Checks refused there.
     pub refused: u64,
+    /// Checks served there that did not pass after all.
+    pub unused: u64,
     /// Contacts that ended.
     pub contacts_ended: u64,
     /// Checks of users and addresses that had to share the common account, as there were too many.
@@ -287,6 +290,14 @@ impl Divider {
             if let Some(division) = self.division(now, view, &line.account) {
                 division.hear(now, boot, line);
                 touched.insert(&line.account);
+            }
+        }
+        for (account, ask) in part.unused.iter().filter(|(account, _)| takes(account)) {
+            let tenure = self.slots.get_mut(&part.slot);
+            if let Some(division) = tenure.and_then(|tenure| tenure.accounts.get_mut(account)) {
+                division.take_back(now, (boot, *ask));
+                self.counts.unused = self.counts.unused.saturating_add(1);
+                touched.insert(account);
             }
         }
         // The next epoch may have opened without an absent edge, while this node's confirmation still holds. Unanswered, its

@@ -2,7 +2,7 @@
 
 use super::{Cell, Sharer};
 use crate::account::AccountId;
-use crate::ids::Rev;
+use crate::ids::{AskNo, Rev};
 use crate::message::{Ask, DemandLine};
 use crate::share::DIVIDE_MS;
 use crate::time::Mono;
@@ -85,6 +85,18 @@ impl<C: Cell> Sharer<C> {
         };
         if let Some(to) = hold.owner() {
             self.outbox.line(to, (slot, hold.route.epoch), line);
+        }
+    }
+
+    /// A check that an issuer [let pass](super::AskEnd::Passes) did not, and **never will by that answer** (I4): another limit
+    /// refused it, or it was given up. Said once; where that is lost, so are its units.
+    pub fn handle_unused(&mut self, account: &AccountId, ask: AskNo) {
+        let slot = account.slot();
+        if let Some(hold) = self.slots.get(&slot)
+            && let Some(to) = hold.owner()
+        {
+            let place = (slot, hold.route.epoch);
+            self.outbox.unused(to, place, (account.clone(), ask));
         }
     }
 

@@ -1,6 +1,7 @@
 //! [`Outbox`]: what issuers are to hear, gathered into few messages of at most [`SHARE_LINES_MAX`] lines.
 
-use crate::ids::{Boot, Epoch, NodeId, Slot};
+use crate::account::AccountId;
+use crate::ids::{AskNo, Boot, Epoch, NodeId, Slot};
 use crate::message::{Ask, Demand, DemandLine, Rejoin, SlotDemand};
 use crate::share::SHARE_LINES_MAX;
 use std::collections::BTreeMap;
@@ -27,6 +28,10 @@ impl Outbox {
         self.part(to, place, 1).asks.push(ask);
     }
 
+    pub(super) fn unused(&mut self, to: NodeId, place: (Slot, Epoch), ask: (AccountId, AskNo)) {
+        self.part(to, place, 1).unused.push(ask);
+    }
+
     pub(super) fn rejoin(&mut self, to: NodeId, place: (Slot, Epoch), rejoin: Rejoin) {
         let lines = rejoin.held.len();
         self.part(to, place, lines).rejoin = Some(rejoin);
@@ -48,6 +53,7 @@ impl Outbox {
             rejoin: None,
             lines: Vec::new(),
             asks: Vec::new(),
+            unused: Vec::new(),
         })
     }
 

@@ -26,6 +26,7 @@ impl Issuer {
             rejoin: None,
             lines: Vec::new(),
             asks,
+            unused: Vec::new(),
         };
         let demand = Demand {
             boot: edge,

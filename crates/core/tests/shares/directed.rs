@@ -170,6 +170,27 @@ pub(crate) fn fast_next_issuer(seed: u64) -> Broken {
     end(world, 8 * SECOND)
 }
 
+/// Edges press a slow rate that all ask for, other limits refuse some of their checks, and many messages come twice.
+pub(crate) fn unused(seed: u64) -> Broken {
+    let mut world = World::new(Setup {
+        seed,
+        nodes: 1,
+        limits: Limits {
+            rate: 3600,
+            burst: 3,
+            permits: 0,
+        },
+        demands: vec![(3 * 3600, 0); 3],
+        lasts: SECOND,
+        fates: Fates {
+            twice: 50,
+            ..Fates::GOOD
+        },
+    });
+    world.troubled_until = 30 * SECOND;
+    end(world, 30 * SECOND)
+}
+
 /// One permit that two edges always want. Whoever holds it when another node begins to issue it gives it up in its turn.
 #[test]
 fn a_permit_that_a_new_issuer_adopts_goes_round() {
@@ -372,6 +393,7 @@ fn what_chance_seldom_meets_breaks_nothing() {
         ("slept", slept),
         ("untold", untold),
         ("overran", overran),
+        ("unused", unused),
         ("fast issuer", fast_issuer),
         ("fast next issuer", fast_next_issuer),
     ] {

@@ -34,6 +34,8 @@ pub(crate) enum EdgeWake {
     Check(bool, u32),
     /// A request ends that had a permit of this life of the cell.
     Leave(u64),
+    /// Another limit has refused a check that the issuer let pass.
+    Unused(AskNo),
 }
 
 /// What became of an edge's checks.
@@ -205,6 +207,7 @@ impl World {
                 }
             }
             EdgeWake::Leave(permit) => this.permits.leave(permit),
+            EdgeWake::Unused(ask) => this.sharer.handle_unused(&this.accounts[0], ask),
         }
         self.forward(edge);
     }
@@ -289,8 +292,15 @@ impl World {
                     self.send_up(edge, node, &Up::Demand(demand));
                 }
                 Output::Asked { ask, end } => {
+                    let (boot, life) = (this.boot, this.life);
+                    if end == AskEnd::Passes && self.troubled() && ask.0.is_multiple_of(3) {
+                        self.edges[edge].waiting.remove(&ask);
+                        // From at once to more than a second later.
+                        let at = self.now + (ask.0 % 7).pow(4) * MS;
+                        self.schedule(at, Event::Edge(edge, life, EdgeWake::Unused(ask)));
+                        continue;
+                    }
                     if end == AskEnd::Passes {
-                        let boot = this.boot;
                         self.observer.follow(self.now, (boot, ask));
                     }
                     let Some(is_rate) = self.edges[edge].waiting.remove(&ask) else {

@@ -35,6 +35,7 @@ fn run_of(fault: &str) -> (&'static str, fn(u64) -> Broken) {
             ("bursts", handover::at_random)
         }
         "absent_edge_served_when_it_asks" => ("asks the deposed", absent::asks_the_deposed),
+        "unused_units_come_back_twice" => ("unused", directed::unused),
         _ => ("random", trouble::run),
     }
 }

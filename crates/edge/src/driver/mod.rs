@@ -56,7 +56,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tollgate_core::account::AccountId;
-use tollgate_core::ids::{Boot, Incarnation, NodeId, Nonce, Units};
+use tollgate_core::ids::{AskNo, Boot, Incarnation, NodeId, Nonce, Units};
 use tollgate_core::lessee::{Cell, Lessee, Output};
 use tollgate_core::message::{EdgeMessage, Principal as Who};
 use tollgate_core::subject::Named;
@@ -113,6 +113,8 @@ pub(crate) enum Ask {
     },
     /// Permits of this account came back, and somebody waits.
     Released { account: AccountId },
+    /// A check that this rate's issuer let pass did not.
+    Unused { account: AccountId, ask: AskNo },
     /// A window of this caller's limits ended.
     Window { hash: Hash, wake: Option<Wake> },
     /// Hand in everything, report everything, end the session.
@@ -132,7 +134,7 @@ impl Ask {
             | Self::Want { wake, .. }
             | Self::Pace { wake, .. }
             | Self::Window { wake, .. } => (wake, None),
-            Self::Released { .. } | Self::Close { .. } => (None, None),
+            Self::Released { .. } | Self::Unused { .. } | Self::Close { .. } => (None, None),
         }
     }
 }
@@ -365,6 +367,7 @@ impl Driver {
                 wake,
             } => self.rates.ask(now, &account, cost, wake),
             Ask::Released { account } => self.rates.handle_released(&account),
+            Ask::Unused { account, ask } => self.rates.sharer.handle_unused(&account, ask),
             Ask::Window { hash, wake } => {
                 self.tell_ledger_time(now);
                 self.roll(now, hash);

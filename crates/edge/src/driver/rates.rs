@@ -124,8 +124,9 @@ impl Rates {
         };
         match end {
             AskEnd::Passes => {
-                // Nobody waits any more: the units are lost, as with a call that was given up.
-                let _ = wake.send(Told::Passes);
+                if wake.send(Told::Passes(ask)).is_err() {
+                    self.sharer.handle_unused(&account, ask);
+                }
             }
             AskEnd::LookAgain => {
                 if let Some(cell) = self.sharer.cell(&account) {

@@ -5,7 +5,7 @@ use crate::cell::EdgeCell;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
 use tollgate_core::account::AccountId;
-use tollgate_core::ids::Units;
+use tollgate_core::ids::{AskNo, Units};
 use tollgate_core::lessee::Cell;
 use tollgate_core::time::Mono;
 
@@ -23,8 +23,8 @@ pub(crate) const ANSWERS_MS: u64 = 3000;
 pub(crate) enum Told {
     /// To look again.
     LookAgain,
-    /// That the rate it asked for lets it pass, once and now.
-    Passes,
+    /// That the rate it asked for lets it pass, once and now, in answer to this.
+    Passes(AskNo),
     /// That the rate it asked for has too little for it, and in how many ms it may come again. It is not to ask a second time:
     /// whoever waits for longer than `cold_deadline` may pass as if nobody could be asked.
     TooFast(u64),

@@ -18,6 +18,15 @@ pub(crate) fn rate(per_second: u64, burst: u64) -> Limit {
     }
 }
 
+/// One unit an hour: whatever a test takes of its burst is gone.
+pub(crate) fn hourly(name: &str, per: Per, burst: u64) -> Limit {
+    let rate = Rate::per_hour(1).unwrap();
+    Limit {
+        allowance: Allowance::Rate(Pace { rate, burst }),
+        ..limit(name, per, 0)
+    }
+}
+
 /// Checks until `ends`, without a pause; answers how many were allowed.
 async fn press(edge: &Edge, key: &str, ends: Instant) -> u64 {
     let mut admitted = 0;
@@ -216,6 +225,27 @@ async fn a_quota_is_not_touched_where_the_rate_refuses() {
     assert!(admitted > 0);
     assert!(edge.close(DEADLINE).await.closed);
     assert_eq!(world.state().sums().0, admitted, "settled as admitted");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_check_that_one_rate_refuses_takes_nothing_of_another() {
+    let world = World::with_nodes(1);
+    // Too slow to be divided: each check asks for both.
+    let limits = [hourly("all", Per::Customer, 3), hourly("each", Per::Key, 1)];
+    let mut key = world.state().add_customer("acme", &limits);
+    let edge = world.edge("e").await;
+    let refused_by = async |key: &str| {
+        let decision = edge.check_or_wait(&CheckRequest::new(key)).await;
+        decision.refused_by().map(ToString::to_string)
+    };
+    for _ in 0..2 {
+        allow(&edge, &key, 1).await;
+        assert_eq!(refused_by(&key).await.unwrap(), "each");
+        key = world.state().add_key("acme");
+    }
+    allow(&edge, &key, 1).await;
+    key = world.state().add_key("acme");
+    assert_eq!(refused_by(&key).await.unwrap(), "all");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

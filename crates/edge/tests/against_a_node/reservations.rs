@@ -1,5 +1,6 @@
 //! Requests that last: permits over edges, and units that are held until it is known what a request came to.
 
+use crate::rates::hourly;
 use crate::world::{DEADLINE, World, allow, limit, until};
 use std::time::Duration;
 use tollgate_core::account::{Name, Per};
@@ -207,4 +208,23 @@ async fn a_permit_outlasts_its_reservation_while_it_is_held_and_else_counts_as_o
     briefly().await;
     until("it is counted", || edge.status().traffic.overrun == 1).await;
     reserve_many(&edge, &key, 1, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_gets_no_permit_takes_nothing_of_rate_and_quota() {
+    let world = World::with_nodes(1);
+    // Too small to be divided: each request asks.
+    let pace = hourly("pace", Per::Customer, 2);
+    let limits = [pace, permits(1), limit("calls", Per::Customer, 100)];
+    let key = world.state().add_customer("acme", &limits);
+    let edge = world.edge("e").await;
+    let first = reserve_many(&edge, &key, 1, 1).await[0];
+    for _ in 0..3 {
+        let refused = reserve(&edge, &key, 1).await;
+        assert_eq!(refused, Err(Reason::ConcurrencyExceeded));
+    }
+    assert_eq!(edge.settle(first, None), Ok(1));
+    reserve_many(&edge, &key, 1, 1).await;
+    assert!(edge.close(DEADLINE).await.closed);
+    assert_eq!(world.state().sums().0, 2);
 }

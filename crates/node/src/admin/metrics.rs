@@ -235,6 +235,11 @@ fn issuer(page: &mut Page, view: &View) {
         ));
     }
     page.counter(
+        "tollgate_issuer_asks_unused_total",
+        "Checks that were served and did not pass after all, as another limit refused them: their units come back.",
+        load(&counts.unused),
+    );
+    page.counter(
         "tollgate_issuer_rates_used_up_total",
         "Times that more was wanted of a rate than it has, for seconds: edges then refuse without asking.",
         load(&counts.used_up),

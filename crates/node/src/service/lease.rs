@@ -44,7 +44,7 @@ fn lines(message: &EdgeMessage) -> usize {
     let leased = |part: &SlotLease| 1 + part.lines.len();
     let demanded = |part: &SlotDemand| {
         let shown = part.rejoin.as_ref().map_or(0, |rejoin| rejoin.held.len());
-        1 + part.lines.len() + part.asks.len() + shown
+        1 + part.lines.len() + part.asks.len() + part.unused.len() + shown
     };
     match message {
         EdgeMessage::Lease(lease) => lease.slots.iter().map(leased).sum(),

@@ -146,6 +146,7 @@ async fn frames_that_are_none_close_the_connection_and_nothing_else() {
         rejoin: None,
         lines: Vec::new(),
         asks: vec![ask; 1024],
+        unused: Vec::new(),
     };
     let demand = EdgeMessage::Demand(Demand {
         boot,

@@ -221,6 +221,7 @@ impl Edge {
                 }),
                 lines: vec![line],
                 asks: vec![ask],
+                unused: Vec::new(),
             }],
         };
         send(&mut self.lease, &EdgeMessage::Demand(demand)).await;
