@@ -1,6 +1,9 @@
 //! Plans that change while an edge holds units, and keys that change while a node lags.
 
-use crate::world::{DEADLINE, State, World, limit, until};
+use crate::rates::{press, rate};
+use crate::reservations::{permits, reserve, reserve_many};
+use crate::world::{DEADLINE, State, World, allow, limit, until};
+use std::time::{Duration, Instant};
 use tollgate_core::account::{Environment, Per, Window};
 use tollgate_core::catalog::{Allowance, Limit, OnSwitch, Overage, Quota};
 use tollgate_core::ids::{Slot, Units};
@@ -16,6 +19,17 @@ async fn spend(edge: &Edge, credential: &str) -> Units {
             Reason::QuotaExceeded => return passed,
             other => panic!("{other}"),
         }
+    }
+}
+
+fn daily(units: Units) -> Limit {
+    Limit {
+        allowance: Allowance::Quota(Quota {
+            units,
+            window: Window::Day,
+            overage: Overage::Reject,
+        }),
+        ..limit("daily", Per::Customer, 0)
     }
 }
 
@@ -87,14 +101,6 @@ async fn limits_are_added_lowered_and_removed_under_an_edge_with_units() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reset_reaches_callers_and_what_they_used_before_stays_where_it_was() {
     let world = World::with_nodes(1);
-    let daily = |units| Limit {
-        allowance: Allowance::Quota(Quota {
-            units,
-            window: Window::Day,
-            overage: Overage::Reject,
-        }),
-        ..limit("daily", Per::Customer, 0)
-    };
     let key = world.state().add_customer("acme", &[daily(3)]);
     world.state().set_limits("more", &[daily(7)]);
     let edge = world.edge("e").await;
@@ -109,6 +115,85 @@ async fn a_reset_reaches_callers_and_what_they_used_before_stays_where_it_was() 
     let rows = state.ledger.accounts();
     let settled: Vec<Units> = rows.map(|(_, row)| row.settled).collect();
     assert_eq!((settled, state.sums()), (vec![3, 7], (10, 0, 0)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prorated_switch_reaches_callers_with_the_part_of_the_window_that_is_left() {
+    let world = World::with_nodes(1);
+    let key = world.state().add_customer("acme", &[daily(3)]);
+    world.state().set_limits("more", &[daily(243)]);
+    let edge = world.edge("e").await;
+    assert_eq!(spend(&edge, &key).await, 3);
+    // The world begins at 22:13:20: for the next 280 s, 17 of the 240 further units fall to the rest of the day.
+    world.state().switch("acme", "more", OnSwitch::Prorate);
+    heard(&world, &edge).await;
+    assert_eq!(spend(&edge, &key).await, 17);
+}
+
+/// How many checks pass from memory, one right after the other; at most 1,000.
+fn at_once(edge: &Edge, key: &str) -> usize {
+    let passes = |_: &u32| edge.check(&CheckRequest::new(key)).is_allowed();
+    (0..1000).take_while(passes).count()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rate_is_raised_lowered_and_removed_under_an_edge_with_a_share() {
+    let world = World::with_nodes(1);
+    let calls = limit("calls", Per::Customer, 1_000_000_000);
+    let key = world.state().add_customer("acme", &[rate(10, 10)]);
+    let edge = world.edge("e").await;
+    until("it has a share", || at_once(&edge, &key) > 0).await;
+
+    world
+        .state()
+        .set_limits("acme", &[rate(1_000_000, 100_000)]);
+    until("far more pass", || at_once(&edge, &key) == 1000).await;
+
+    world.state().set_limits("acme", &[rate(2, 2)]);
+    until("its share has shrunk", || at_once(&edge, &key) == 0).await;
+    let began = Instant::now();
+    let passed = press(&edge, &key, began + Duration::from_secs(1)).await;
+    assert!(
+        passed <= 2 + 2 * (began.elapsed().as_secs() + 1),
+        "{passed}"
+    );
+
+    world.state().set_limits("acme", &[calls]);
+    heard(&world, &edge).await;
+    allow(&edge, &key, 1000).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn permits_are_raised_lowered_and_removed_while_requests_run() {
+    let world = World::with_nodes(1);
+    let key = world.state().add_customer("acme", &[permits(1)]);
+    let edge = world.edge("e").await;
+    let is_full = async || reserve(&edge, &key, 1).await == Err(Reason::ConcurrencyExceeded);
+    let mut running = reserve_many(&edge, &key, 1, 1).await;
+    assert!(is_full().await);
+
+    world.state().set_limits("acme", &[permits(3)]);
+    running.extend(reserve_many(&edge, &key, 2, 1).await);
+    assert!(is_full().await);
+
+    // Those that run go on. Once the share has shrunk, none begins beside the last.
+    world.state().set_limits("acme", &[permits(1)]);
+    let last = running.remove(0);
+    let gives_up = Instant::now() + DEADLINE;
+    while let Some(id) = running.pop() {
+        assert_eq!(edge.settle(id, None), Ok(1));
+        if running.is_empty() {
+            running.extend(reserve(&edge, &key, 1).await);
+        }
+        assert!(Instant::now() < gives_up, "its share does not shrink");
+    }
+    assert_eq!(edge.settle(last, None), Ok(1));
+    reserve_many(&edge, &key, 1, 1).await;
+    assert!(is_full().await);
+
+    world.state().set_limits("acme", &[daily(100)]);
+    heard(&world, &edge).await;
+    reserve_many(&edge, &key, 10, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

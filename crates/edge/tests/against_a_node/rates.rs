@@ -28,7 +28,7 @@ pub(crate) fn hourly(name: &str, per: Per, burst: u64) -> Limit {
 }
 
 /// Checks until `ends`, without a pause; answers how many were allowed.
-async fn press(edge: &Edge, key: &str, ends: Instant) -> u64 {
+pub(crate) async fn press(edge: &Edge, key: &str, ends: Instant) -> u64 {
     let mut admitted = 0;
     while Instant::now() < ends {
         let decision = edge.check_or_wait(&CheckRequest::new(key)).await;

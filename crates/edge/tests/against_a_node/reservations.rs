@@ -16,7 +16,7 @@ pub(crate) fn permits(permits: u64) -> Limit {
     }
 }
 
-async fn reserve(edge: &Edge, key: &str, cost: u64) -> Result<ReservationId, Reason> {
+pub(crate) async fn reserve(edge: &Edge, key: &str, cost: u64) -> Result<ReservationId, Reason> {
     let request = CheckRequest::new(key).with_cost(Cost::new(cost).unwrap());
     let (decision, id) = edge.reserve(&request, RESERVATION_TTL).await;
     assert_eq!(id.is_some(), decision.is_allowed(), "{decision:?}");
@@ -27,7 +27,12 @@ async fn reserve(edge: &Edge, key: &str, cost: u64) -> Result<ReservationId, Rea
 }
 
 /// Reserves until it is so many, each of such a cost; whoever is turned away comes again.
-async fn reserve_many(edge: &Edge, key: &str, count: usize, cost: u64) -> Vec<ReservationId> {
+pub(crate) async fn reserve_many(
+    edge: &Edge,
+    key: &str,
+    count: usize,
+    cost: u64,
+) -> Vec<ReservationId> {
     let all = async {
         let mut ids = Vec::new();
         while ids.len() < count {

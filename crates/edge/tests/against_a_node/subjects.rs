@@ -151,7 +151,7 @@ async fn a_million_addresses_leave_nothing_behind_also_while_the_cluster_is_away
     let edge = world.edge("e").await;
     let request = CheckRequest::new(&key);
     let regular = request.from_source(Ipv4Addr::LOCALHOST.into());
-    let mut admitted: u64 = 0;
+    let (mut admitted, mut peak): (u64, usize) = (0, 0);
     for _ in 0..3 {
         let decision = edge.check_or_wait(&regular).await;
         assert_eq!(decision.reason(), Reason::Ok);
@@ -166,13 +166,24 @@ async fn a_million_addresses_leave_nothing_behind_also_while_the_cluster_is_away
         }
         if address % 10_000 == 0 {
             let subjects = edge.status().subjects;
-            assert!(subjects <= REMEMBERED_MAX, "{subjects}");
+            peak = peak.max(subjects);
             let divided = world.state().divided();
             assert!(divided <= REMEMBERED_MAX + 1, "{divided}");
         }
-        let address = IpAddr::from(Ipv4Addr::from(0x0a00_0000 + address));
-        admitted += u64::from(edge.check(&request.from_source(address)).is_allowed());
+        let once = request.from_source(IpAddr::from(Ipv4Addr::from(0x0a00_0000 + address)));
+        admitted += u64::from(edge.check(&once).is_allowed());
+        if address % 10_000 == 0 && address < ONCE / 4 {
+            // Who waits is served amid the others, unless too many ask at that moment.
+            let served = async {
+                while !edge.check_or_wait(&once).await.is_allowed() {
+                    tokio::task::yield_now().await;
+                }
+            };
+            tokio::time::timeout(DEADLINE, served).await.unwrap();
+            admitted += 1;
+        }
     }
+    assert!((1..=REMEMBERED_MAX).contains(&peak), "{peak}");
     until("answers again", || {
         let allowed = edge.check(&regular).is_allowed();
         admitted += u64::from(allowed);
