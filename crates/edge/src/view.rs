@@ -395,8 +395,8 @@ impl View {
         }
     }
 
-    /// Decides while nobody can be asked, as the caller's limits say; `None` where one of them denies it, or has nothing
-    /// left, and of callers that are not known.
+    /// Decides while nobody can be asked, as the caller's limits say; `None` where they do not let it go on, or one has nothing
+    /// left that it needs, and of callers that are not known.
     #[cold]
     pub(crate) fn go_on(
         &self,
@@ -407,7 +407,7 @@ impl View {
         let may_lack = |limit: &PrincipalLimit| limit.on_unavailable == OnUnavailable::Allow;
         let units = request.cost.units();
         self.decide_anyway(now, request, Reason::Emergency, |principal| {
-            goes_on(principal.who())
+            self.goes_on(now, principal.who())
                 && match mode {
                     Mode::Peek => has_anyway(principal, units, may_lack),
                     Mode::Take | Mode::Again { .. } => {
@@ -415,6 +415,16 @@ impl View {
                     }
                 }
         })
+    }
+
+    /// Whether a caller's limits let its checks go on while its issuer cannot be asked. One that denies lets them use what is
+    /// held, as ever, but not on a stale view.
+    fn goes_on(&self, now: Mono, who: &Who) -> bool {
+        // Permits say nothing of checks, which need none; and where nothing says to go on, none does.
+        let says = |limit: &&PrincipalLimit| !matches!(limit.allowance, Allowance::Permits(_));
+        let denies = |limit: &PrincipalLimit| limit.on_unavailable == OnUnavailable::Deny;
+        let mut limits = who.limits.iter().filter(says);
+        !limits.clone().all(denies) && (self.is_ready(now) || !limits.any(denies))
     }
 
     /// Whether the issuer of a slot has not answered for a while: see `driver/silence.rs`.
@@ -425,7 +435,7 @@ impl View {
     /// Whether a caller's checks go on without its issuer, which is silent.
     #[cold]
     pub(crate) fn goes_on_alone(&self, who: &Who) -> bool {
-        goes_on(who) && self.is_silent(Slot::of(who.customer.as_str()))
+        self.is_silent(Slot::of(who.customer.as_str())) && self.goes_on(clock::of_checks(), who)
     }
 
     /// Where whom a check names is to stand before [`View::go_on`] can decide; `None` where that would not help.
@@ -434,7 +444,7 @@ impl View {
         let hash = self.hash(request.credential);
         let pinned = self.principals.pin(hash);
         let entry = pinned.get()?;
-        if !goes_on(entry.purse.principal().who()) {
+        if !self.goes_on(now, entry.purse.principal().who()) {
             return None;
         }
         match self.elsewhere(&mut None, (hash, entry), self.ledger_time(now), request) {
@@ -657,14 +667,6 @@ impl View {
     pub(crate) fn principals(&self) -> usize {
         self.principals.len()
     }
-}
-
-/// Whether a caller's limits let its checks go on while nobody can be asked.
-fn goes_on(who: &Who) -> bool {
-    // Permits say nothing of checks, which need none; and where nothing says to go on, none does.
-    let says = |limit: &&PrincipalLimit| !matches!(limit.allowance, Allowance::Permits(_));
-    let mut limits = who.limits.iter().filter(says).peekable();
-    limits.peek().is_some() && limits.all(|limit| limit.on_unavailable != OnUnavailable::Deny)
 }
 
 /// A number that no other process has: its keys are drawn at random, and do not follow from their hash.

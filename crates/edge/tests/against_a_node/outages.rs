@@ -233,6 +233,43 @@ async fn checks_go_on_without_waiting_while_their_issuer_alone_is_silent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rate_that_allows_goes_on_within_what_is_held_of_a_quota_that_denies() {
+    let world = World::with_nodes(2);
+    world.state().spread(&[NodeId(1)]);
+    // Too small to be divided: no check passes it without its issuer.
+    let pace = Limit {
+        on_unavailable: OnUnavailable::Allow,
+        ..rate(100, 1)
+    };
+    let limits = [pace, stating(OnUnavailable::Deny)];
+    let keys = ["one", "two"].map(|customer| world.state().add_customer(customer, &limits));
+    let config = EdgeConfig {
+        max_stale: Duration::from_secs(2),
+        ..world.config("e")
+    };
+    let edge = ready(config).await;
+    for key in &keys {
+        allow(&edge, key, 1).await;
+    }
+    world.state().mute(NodeId(1));
+    until("it is silent", || edge.status().silent_slots > 0).await;
+    let [one, two] = keys.each_ref().map(|key| CheckRequest::new(key));
+    let goes_on = |_: &u64| edge.check(&one).reason() == Reason::Emergency;
+    let passed = (0..QUOTA).take_while(goes_on).count() as u64;
+    assert!(passed > 0);
+    assert_eq!(edge.check(&one).reason(), Reason::Unavailable);
+    assert!(edge.peek(&two).await.is_allowed(), "it has units");
+    // Now the key may have been revoked.
+    world.state().mute(NodeId(2));
+    until("nobody is there", || !edge.status().ready).await;
+    assert_eq!(edge.check(&two).reason(), Reason::Unavailable);
+    (1..=2).for_each(|node| world.state().hear(NodeId(node)));
+    assert!(edge.close(DEADLINE).await.closed);
+    let (settled, _, excess) = world.state().sums();
+    assert_eq!((settled, excess), (2 + passed, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn use_that_has_happened_is_billed_though_nobody_can_be_asked() {
     let world = World::with_nodes(1);
     let limits = [stating(OnUnavailable::Deny)];
