@@ -106,6 +106,17 @@ impl Paced {
         admitted(credentials, &[limits])
     }
 
+    /// The same, where the second rate is used up.
+    pub(crate) fn too_fast(credentials: &[Credential]) -> Self {
+        let (rate_of_one, burst) = (Rate::per_hour_at_most(1), 1);
+        let slow = Allowance::Rate(Pace {
+            rate: rate_of_one,
+            burst,
+        });
+        let limits = [("second", rate()), ("hour", slow), ("month", quota())];
+        Self(admitted(credentials, &[limits]).into_edge())
+    }
+
     /// Two rates and a day's quota, in the second day.
     pub(crate) fn next_day(credentials: &[Credential]) -> Self {
         let in_day = |day| [("second", rate()), ("minute", rate()), (day, quota())];

@@ -61,6 +61,7 @@ const HOT_PACED: &str = "edge::check, hot, rates and a quota";
 const PACED: &str = "edge::check, two rates and a quota";
 const NEXT_DAY: &str = "edge::check, the same a day later";
 const REFUSED: &str = "edge::check, refused";
+const TOO_FAST: &str = "edge::check, too fast";
 const THREE_GOVERNORS: &str = "governor keyed, three limiters";
 
 type Build = fn(&[Credential]) -> Box<dyn Runner>;
@@ -104,7 +105,12 @@ const CASES: &[Named] = &[
 ];
 
 /// Not for time: these refuse.
-const REFUSALS: &[Named] = &[(REFUSED, case!(edge::Refused))];
+const REFUSALS: &[Named] = &[
+    (REFUSED, case!(edge::Refused)),
+    (TOO_FAST, |credentials| {
+        Box::new(edge::Paced::too_fast(credentials))
+    }),
+];
 
 /// The product's.
 #[global_allocator]

@@ -3,7 +3,8 @@
 //! The one figure of speed that CI judges: it does not depend on what else a machine does.
 
 use crate::{
-    CHECK, GOAL_INSTRUCTIONS, NEXT_DAY, PACED, PRINCIPALS_COUNTED, REFUSED, instructions_of,
+    CHECK, GOAL_INSTRUCTIONS, NEXT_DAY, PACED, PRINCIPALS_COUNTED, REFUSED, TOO_FAST,
+    instructions_of,
 };
 use std::process::Command;
 use tollgate_benches::goals::Goals;
@@ -11,7 +12,13 @@ use tollgate_benches::goals::Goals;
 const COMPILER: &str = "rustc 1.95.";
 const PROCESSOR: &str = "x86_64";
 /// Whoever has a reason for more writes the number here and the reason in the commit.
-const RECORDED: [(&str, u32); 4] = [(CHECK, 334), (PACED, 457), (NEXT_DAY, 467), (REFUSED, 510)];
+const RECORDED: [(&str, u32); 5] = [
+    (CHECK, 334),
+    (PACED, 457),
+    (NEXT_DAY, 467),
+    (REFUSED, 510),
+    (TOO_FAST, 842),
+];
 const GROWTH_PERCENT_MAX: u32 = 3;
 
 /// A line for each; whether none has grown too much. What another compiler made is held to the goal alone.
@@ -29,7 +36,12 @@ pub(crate) fn print() -> bool {
             true => f64::from(recorded * (100 + GROWTH_PERCENT_MAX)) / 100.0,
             false => GOAL_INSTRUCTIONS,
         };
-        let most = most.min(GOAL_INSTRUCTIONS);
+        // One that misses the goal is judged by the whole bench for that; here it is not to grow.
+        let most = match f64::from(recorded) <= GOAL_INSTRUCTIONS {
+            true => most.min(GOAL_INSTRUCTIONS),
+            false if is_comparable => most,
+            false => continue,
+        };
         let what = format!("instructions (recorded: {recorded}), {name}");
         goals.at_most(&what, most, instructions_of(name, PRINCIPALS_COUNTED));
     }

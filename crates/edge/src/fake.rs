@@ -29,7 +29,7 @@ use tollgate_core::lessee::{Cell, Refusal};
 use tollgate_core::message::{LeaseState, Principal as Who, PrincipalLimit};
 use tollgate_core::rate::Rate;
 use tollgate_core::share::Share;
-use tollgate_core::sharer::{Cell as _, Deadline};
+use tollgate_core::sharer::{Cell as _, Deadline, Refused};
 use tollgate_core::time::Mono;
 
 /// See the module's text.
@@ -189,6 +189,15 @@ impl FakeEdge {
             };
             if !state.shares.contains_key(account) {
                 cell.replace(Mono(0), share, share.cap, &end);
+                if !cell.is_of_permits() {
+                    // As of a rate that is used up: no issuer has more.
+                    let (until, comes_at) = (Mono(u64::MAX), Mono(u64::MAX));
+                    cell.refuse(Refused {
+                        cost: 1,
+                        until,
+                        comes_at,
+                    });
+                }
                 state.shares.insert(account.clone(), cell.clone());
             }
         }
