@@ -31,6 +31,8 @@ pub struct Standing {
     pub voters: BTreeSet<NodeId>,
     /// Index of the last entry in the log.
     pub last_index: u64,
+    /// Index of the first one: those before it are in a snapshot only.
+    pub first_index: u64,
     /// Index of the last entry known to be agreed on.
     pub committed_index: u64,
 }

@@ -58,6 +58,11 @@ fn raft(page: &mut Page, view: &View) {
         standing.last_index,
     );
     page.gauge(
+        "tollgate_raft_first_log_index",
+        "Index of the first log entry: a member that lacks one before it is sent a snapshot.",
+        standing.first_index,
+    );
+    page.gauge(
         "tollgate_raft_committed_index",
         "Index of the last agreed entry.",
         standing.committed_index,

@@ -327,6 +327,7 @@ fn standing_of(metrics: &Metrics) -> Standing {
         is_leader: metrics.state == ServerState::Leader,
         voters: metrics.membership_config.voter_ids().map(NodeId).collect(),
         last_index: metrics.last_log_index.unwrap_or(0),
+        first_index: metrics.purged.map_or(0, |id| id.index + 1),
         committed_index: metrics.local_committed.map_or(0, |id| id.index),
     }
 }

@@ -45,6 +45,8 @@ pub(crate) struct Cluster {
     authority: Authority,
     nodes: BTreeMap<u64, Server>,
     ports: Ports,
+    /// What the configuration of each node ends with.
+    pub(crate) more_config: &'static str,
 }
 
 pub(crate) fn logs() {
@@ -67,6 +69,7 @@ impl Cluster {
             home,
             authority,
             nodes: BTreeMap::new(),
+            more_config: "",
             ports: Ports::claim(4).unwrap(),
         };
         for node in 1..=4 {
@@ -162,7 +165,8 @@ impl Cluster {
             "cluster = \"{NAME}\"\nnode = {node}\ndata_dir = \"data-{node}\"\n\
              [listen]\nquic = \"{quic}\"\nadmin = \"127.0.0.1:0\"\nmetrics = \"127.0.0.1:0\"\n\
              [tls]\nca = \"ca.pem\"\ncertificate = \"node-{node}.pem\"\nkey = \"node-{node}.key\"\n\
-             [pepper]\nfile = \"pepper\"\n[storage]\nballast_mib = 0\n{members}"
+             [pepper]\nfile = \"pepper\"\n[storage]\nballast_mib = 0\n{members}{}",
+            self.more_config
         )
     }
 

@@ -175,6 +175,51 @@ async fn a_node_that_lives_hands_over_when_it_is_removed_and_stops_for_good() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_joins_by_a_snapshot_says_how_much_of_it_has_come() {
+    let mut cluster = Cluster::prepared();
+    cluster.more_config = "[raft]\nsnapshot_entries = 1001\n";
+    for node in 1..=3 {
+        cluster.start_node(node).await.unwrap();
+    }
+    cluster.settled().await;
+    let mut edge = cluster.edge(1).await;
+    for nonce in 1..=1200 {
+        edge.open_session(nonce).await;
+    }
+    let metrics = async |cluster: &Cluster, node| {
+        let (_, page) = cluster
+            .ask(node, "root", "GET", "/metrics", &[], None)
+            .await;
+        page.as_str().unwrap().to_owned()
+    };
+    for node in 1..=3 {
+        eventually("the log has lost its beginning", || async {
+            !metrics(&cluster, node)
+                .await
+                .contains("\ntollgate_raft_first_log_index 0\n")
+        })
+        .await;
+    }
+    cluster.start_node(4).await.unwrap();
+    assert_eq!(add(&cluster, "in", 4).await.0, 200);
+    let snapshot = cluster.status(4).await["snapshot"].take();
+    let bytes = snapshot["bytes"].as_u64().unwrap();
+    assert!(bytes > 0, "{snapshot}");
+    let whole = json!({ "received_bytes": bytes, "bytes": bytes, "under_way": false });
+    assert_eq!(snapshot, whole);
+    let metrics = metrics(&cluster, 4).await;
+    for (name, value) in [
+        ("bytes", bytes),
+        ("received_bytes", bytes),
+        ("under_way", 0),
+    ] {
+        let line = format!("\ntollgate_raft_snapshot_{name} {value}\n");
+        assert!(metrics.contains(&line), "{line}: {metrics}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_can_be_removed() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.status(1).await["leader"].as_u64().unwrap();
