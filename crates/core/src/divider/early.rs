@@ -8,11 +8,13 @@ use crate::ledger::Ledger;
 use crate::message::SlotDemand;
 use crate::share::ASK_TTL_MS;
 use crate::time::Mono;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-/// Parts and their lines that are kept, of some 100 bytes each; the oldest makes room. Each edge has a part for each slot
-/// that moves, so this is enough for some 200 edges that are all early when a third of the slots does.
-const KEPT_MAX: usize = 65_536;
+/// Parts and their lines that are kept, of some 150 bytes each; further ones are dropped. Each edge has a part for each slot
+/// that moves, so this is enough for 500 edges that are all early when half of the slots come here, and hold little of them.
+const KEPT_MAX: usize = 262_144;
+/// Of them for one edge: all slots, and some thousand shares.
+const KEPT_OF_EDGE_MAX: usize = 8192;
 /// So long a part is kept: its edge has said it again by then.
 const KEPT_MS: u64 = 1000;
 /// So long its asks are, half of the time for the way there and back: the unit of an answer that comes too late is lost.
@@ -25,6 +27,8 @@ pub(super) struct Early {
     parts: VecDeque<(Mono, Boot, SlotDemand)>,
     /// Of all of them.
     size: usize,
+    /// Of those of each edge.
+    sizes: BTreeMap<Boot, usize>,
 }
 
 /// A part and its lines.
@@ -36,18 +40,34 @@ fn size(part: &SlotDemand) -> usize {
 
 impl Early {
     pub(super) fn keep(&mut self, now: Mono, boot: Boot, part: &SlotDemand) {
-        self.size = self.size.saturating_add(size(part));
-        self.parts.push_back((now, boot, part.clone()));
         self.forget(now);
+        let theirs = self.sizes.get(&boot).copied().unwrap_or(0);
+        let [all, theirs] = [self.size, theirs].map(|kept| kept.saturating_add(size(part)));
+        if all <= KEPT_MAX && theirs <= KEPT_OF_EDGE_MAX {
+            self.size = all;
+            self.sizes.insert(boot, theirs);
+            self.parts.push_back((now, boot, part.clone()));
+        }
     }
 
-    /// Drops what is too old or too much.
+    /// Drops what is too old.
     pub(super) fn forget(&mut self, now: Mono) {
-        while let Some((since, _, oldest)) = self.parts.front()
-            && (self.size > KEPT_MAX || now.since_ms(*since) >= KEPT_MS)
+        let is_old = |(since, ..): &(Mono, _, _)| now.since_ms(*since) >= KEPT_MS;
+        while self.parts.front().is_some_and(is_old)
+            && let Some((_, boot, oldest)) = self.parts.pop_front()
         {
-            self.size = self.size.saturating_sub(size(oldest));
-            self.parts.pop_front();
+            self.free(boot, &oldest);
+        }
+        if self.parts.is_empty() {
+            self.parts.shrink_to_fit();
+        }
+    }
+
+    fn free(&mut self, boot: Boot, part: &SlotDemand) {
+        self.size = self.size.saturating_sub(size(part));
+        let theirs = self.sizes.remove(&boot).unwrap_or(0);
+        if theirs > size(part) {
+            self.sizes.insert(boot, theirs.saturating_sub(size(part)));
         }
     }
 
@@ -60,7 +80,7 @@ impl Early {
                 self.parts.push_back((since, boot, part));
                 continue;
             }
-            self.size = self.size.saturating_sub(size(&part));
+            self.free(boot, &part);
             if now.since_ms(since) >= ASKS_KEPT_MS {
                 part.asks.clear();
             }
@@ -98,13 +118,30 @@ mod tests {
     #[test]
     fn epochs_that_never_come_take_bounded_room_for_a_bounded_time() {
         let (mut early, ledger) = (Early::default(), Ledger::new(Incarnation(1)));
-        for _ in 0..KEPT_MAX {
-            early.keep(Mono(0), Boot(1), &part(u64::MAX));
+        let never = part(u64::MAX);
+        for edge in 0..KEPT_MAX as u64 {
+            early.keep(Mono(0), Boot(edge % 1000), &never);
         }
         assert_eq!(early.take(Mono(KEPT_MS - 1), &ledger), []);
         assert_eq!(early.parts.len(), KEPT_MAX / 2);
         early.forget(Mono(KEPT_MS));
-        assert_eq!((early.parts.len(), early.size), (0, 0));
+        assert_eq!(
+            (early.parts.len(), early.size, early.sizes.len()),
+            (0, 0, 0)
+        );
+    }
+
+    #[test]
+    fn an_edge_that_floods_takes_no_room_from_others() {
+        let (mut early, ledger) = (Early::default(), Ledger::new(Incarnation(1)));
+        let never = part(u64::MAX);
+        early.keep(Mono(0), Boot(1), &part(0));
+        for _ in 0..KEPT_MAX {
+            early.keep(Mono(0), Boot(2), &never);
+        }
+        early.keep(Mono(0), Boot(3), &part(0));
+        let taken = [Boot(1), Boot(3)].map(|boot| (boot, part(0)));
+        assert_eq!(early.take(Mono(0), &ledger), taken);
     }
 
     #[test]
