@@ -18,6 +18,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Seeds within which a planted fault is to be caught, in the median of its ranges.
 const MEDIAN_MAX: u64 = 200;
 
+/// Hours of clusters that are to be simulated in an hour.
+const HOURS_AN_HOUR: f64 = 1000.0;
+
 const USAGE: &str = "\
 usage: sim run [--seeds N] [--from N]            run seeds; none may break a promise
        sim seed N [--lines N]                    run one seed twice and tell what led to a violation
@@ -115,10 +118,16 @@ fn sweep_seeds(from: u64, seeds: u64) -> bool {
         took.as_secs_f64(),
     );
     let simulated = Duration::from_millis(sweep.virtual_ms).as_secs_f64();
+    let speed = simulated / took.as_secs_f64().max(0.001);
+    // No time decides a run: this is for whoever reads it.
+    let word = if speed >= HOURS_AN_HOUR {
+        "met"
+    } else {
+        "MISSED"
+    };
     println!(
-        "{:.1} hours of clusters, {:.0} in an hour",
+        "{:.1} hours of clusters, {speed:.0} in an hour (goal on two idle cores, {HOURS_AN_HOUR}: {word})",
         simulated / 3600.0,
-        simulated / took.as_secs_f64().max(0.001)
     );
     sweep.broken.is_empty() && sweep.missed().next().is_none()
 }

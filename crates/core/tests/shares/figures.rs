@@ -53,14 +53,16 @@ fn used(passed: &[Passed], rate: u64, time: Time) -> f64 {
 
 #[test]
 fn a_tiny_rate_is_used_up_and_goes_round() {
-    let mut world = world(1, (3, 3), &[2; 20]);
-    let time = 200 * SECOND;
-    let passed = passed(&mut world, time);
-    let least = passed.iter().map(|edge| edge.0).min().unwrap();
-    let used = used(&passed, 3, time);
-    println!("3 a second over 20 edges: {used:.1} % used, least {least} of 30");
-    check(&mut world);
-    assert!(used >= 99.0 && least >= 15);
+    for seed in 1..=10 {
+        let mut world = world(seed, (3, 3), &[2; 20]);
+        let time = 200 * SECOND;
+        let passed = passed(&mut world, time);
+        let least = passed.iter().map(|edge| edge.0).min().unwrap();
+        let used = used(&passed, 3, time);
+        println!("3 a second over 20 edges: {used:.1} % used, least {least} of 30");
+        check(&mut world);
+        assert!(used >= 99.0 && least >= 15, "seed {seed}");
+    }
 }
 
 #[test]
