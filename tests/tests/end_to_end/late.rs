@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::process::{Exit, until};
-use crate::{ask, check, create_key, usage};
+use crate::{ask, check, credential_under, usage};
 use rustix::process::Signal;
 use serde_json::json;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -29,11 +29,7 @@ fn use_after_its_day_was_closed_is_billed_and_stands_beside_the_final_count() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     cluster.clocks_ahead = DAY - now.as_secs() % DAY + 12 * HOUR;
     cluster.start_nodes();
-    std::fs::write(cluster.dir().join("daily.toml"), DAILY).unwrap();
-    let apply = ["apply", "-f", "daily.toml", "--reason", "a test"];
-    cluster.admin(&apply).json(Exit::Ok);
-    let key = create_key(&cluster, "late");
-    let credential = key["credential"].as_str().unwrap();
+    let credential = &credential_under(&cluster, DAILY);
     cluster.start_edge();
     until("a unit", || {
         (check(&cluster, credential)["allowed"] == true).then_some(())

@@ -65,6 +65,15 @@ fn create_key(cluster: &Cluster, once: &str) -> Value {
     cluster.admin(&words).json(Exit::Ok)
 }
 
+/// Applies a catalog, and makes a key of its licence.
+fn credential_under(cluster: &Cluster, catalog: &str) -> String {
+    std::fs::write(cluster.dir().join("own.toml"), catalog).unwrap();
+    let apply = ["apply", "-f", "own.toml", "--reason", "a test"];
+    cluster.admin(&apply).json(Exit::Ok);
+    let key = create_key(cluster, "own");
+    key["credential"].as_str().unwrap().to_owned()
+}
+
 /// Export, apply, and a difference that is shown before it is made.
 fn what_is_exported_is_applied_without_a_change(cluster: &Cluster) {
     let apply = |file: &str, more: &[&str]| {
@@ -341,11 +350,7 @@ fn a_slow_rate_has_its_burst_once_through_planned_moves_beside_an_edge_that_was_
     "#;
     let mut cluster = Cluster::elsewhere();
     cluster.start_nodes();
-    std::fs::write(cluster.dir().join("slow.toml"), PLAN).unwrap();
-    let apply = ["apply", "-f", "slow.toml", "--reason", "a test"];
-    cluster.admin(&apply).json(Exit::Ok);
-    let key = create_key(&cluster, "slow");
-    let credential = key["credential"].as_str().unwrap();
+    let credential = &credential_under(&cluster, PLAN);
     cluster.start_edge();
     cluster.lose_edge();
     cluster.lose_journal();

@@ -4,7 +4,7 @@ use crate::world::{DEADLINE, World, allow, limit, open_session, ready, until};
 use std::time::Duration;
 use tollgate_core::account::Per;
 use tollgate_core::ids::NodeId;
-use tollgate_edge::{CheckRequest, Edge, Reason, SessionState};
+use tollgate_edge::{CheckRequest, Edge, EdgeConfig, Reason, SessionState};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn use_is_settled_once_though_answers_are_lost_and_connections_cut() {
@@ -251,16 +251,19 @@ async fn use_written_after_a_session_was_lost_is_reported_in_the_next_one() {
     assert!(left.is_nothing(), "{left:?}");
 }
 
+/// An edge that reports nothing while a test lasts, so that only its journal has the use; its configuration; and a key.
+async fn only_journalling(world: &World) -> (Edge, EdgeConfig, String) {
+    let daily = limit("daily", Per::Customer, 100_000);
+    let key = world.state().add_customer("acme", &[daily]);
+    let mut config = world.config_with_journal("e");
+    config.report_spacing = Duration::from_secs(30);
+    (ready(config.clone()).await, config, key)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_checkpoint_of_a_crashed_edge_becomes_its_next_report() {
     let world = World::with_nodes(1);
-    let key = world
-        .state()
-        .add_customer("acme", &[limit("daily", Per::Customer, 100_000)]);
-    let mut config = world.config_with_journal("e");
-    // Longer than this test: nothing is reported, so that only the checkpoint has the use.
-    config.report_spacing = Duration::from_secs(30);
-    let first = ready(config.clone()).await;
+    let (first, mut config, key) = only_journalling(&world).await;
     allow(&first, &key, 6).await;
     let crashed = world.home.path().join("crashed");
     until("checkpoint", || checkpointed(&world, &crashed) == 6).await;
@@ -279,13 +282,7 @@ async fn a_checkpoint_of_a_crashed_edge_becomes_its_next_report() {
 async fn a_restart_with_a_journal_has_none_of_the_units_of_the_boot_before() {
     let world = World::with_nodes(2);
     world.state().spread(&[NodeId(1)]);
-    let key = world
-        .state()
-        .add_customer("acme", &[limit("daily", Per::Customer, 100_000)]);
-    let mut config = world.config_with_journal("e");
-    // Longer than this test: the ledger knows no report that the copy of the journal lacks.
-    config.report_spacing = Duration::from_secs(30);
-    let first = ready(config.clone()).await;
+    let (first, mut config, key) = only_journalling(&world).await;
     let (session, _) = open_session(&first);
     allow(&first, &key, 40).await;
     until("asked ahead", || first.status().held >= 20).await;

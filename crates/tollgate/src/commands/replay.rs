@@ -138,6 +138,15 @@ async fn edges(hosts: &[HostPort]) -> Result<Vec<SocketAddr>, Failure> {
 /// # Errors
 /// [`Failure`] when a file is wrong, the log ends early, or a check was not decided.
 pub async fn run(format: Format, args: &Replay) -> Result<(), Failure> {
+    replay(format, args, |summary| show(format, summary, people)).await
+}
+
+/// What was replayed is told to `tell`, also where that was not all.
+async fn replay(
+    format: Format,
+    args: &Replay,
+    tell: impl FnOnce(&Summary) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let (one, keys) = credentials(args)?;
     let name = args.log.display();
     let log = File::open(&args.log).map_err(|e| Failure::usage(format!("{name}: {e}")))?;
@@ -173,8 +182,7 @@ pub async fn run(format: Format, args: &Replay) -> Result<(), Failure> {
     if reading.failed.is_none() && log.is_no_log() {
         return Err(Failure::usage(format!("{name}: {NO_LOG}")));
     }
-    let summary = summarise(log, reading.without_key, &tally);
-    show(format, &summary, people)?;
+    tell(&summarise(log, reading.without_key, &tally))?;
     if let Some(e) = &reading.failed {
         return Err(Failure::failed(format!("{name}: {e}")));
     }
@@ -367,7 +375,7 @@ mod tests {
             connections: 1,
         };
         tokio::spawn(door.serve(std::future::pending()));
-        let replayed = run(Format::Json, &args).await;
+        let replayed = replay(Format::Json, &args, |_| Ok(())).await;
         assert!(replayed.is_ok(), "{replayed:?}");
         assert_eq!(edge.check_counts().of(Reason::Ok), 5);
     }
