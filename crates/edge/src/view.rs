@@ -2,25 +2,25 @@
 //!
 //! Owns the two bounded maps (principals, remembered denials), how fresh they are, the reservations, and the counts. Checks
 //! read it on any thread without a lock; only the driver writes. Refuses to wait and to ask: it says
-//! [`Cold`] and the caller decides whether to. Next: `driver/mod.rs`, which fills it.
+//! [`Cold`] and the caller decides whether to. Next: `refusals`, `outage`, and `writes`, by which the driver fills it.
+
+mod outage;
+mod refusals;
+mod writes;
+
+pub(crate) use refusals::look;
+use refusals::remembered;
 
 use crate::clock;
 use crate::counts::{Counts, Entered};
 use crate::credential::{self, Hash, HashKeys};
 use crate::decision::{CheckRequest, Outcome, Reason};
-use crate::held::{PERMITS, has_anyway, take_anyway};
-use crate::hot::Hot;
-use crate::principal::{LimitCell, Principal};
 use crate::principals::{Pinned, Principals};
 use crate::purse::{Passed, Purse, Short};
 use crate::reservations::Reservations;
-use crate::share::{ShareCell, Shared};
 use crate::sources::Sources;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use tollgate_core::catalog::{Allowance, OnUnavailable};
 use tollgate_core::ids::{Incarnation, Revision, Slot, Units};
-use tollgate_core::message::{Principal as Who, PrincipalLimit};
 use tollgate_core::time::{LedgerTime, Mono};
 use tollgate_counters::FlatMap;
 
@@ -235,68 +235,6 @@ impl View {
         }
     }
 
-    /// A share of a rate, or of permits, has too little, or too many reservations stand.
-    #[cold]
-    fn paced(
-        &self,
-        stale_ms: u64,
-        short: Short,
-        principal: &Principal,
-        units: Units,
-        mode: Mode,
-    ) -> Answer {
-        let Short::Pace(limit, wait_ms) = short else {
-            // Nobody need be asked: only the end of one makes room.
-            let retry = Some(UNAVAILABLE_RETRY_MS);
-            return self.final_answer(Some(stale_ms), Reason::Unavailable, retry);
-        };
-        let Some(LimitCell::Share(cell)) = principal.cell(limit) else {
-            return self.cold(Some(stale_ms), Cold::NotReady);
-        };
-        let (reason, cost) = match cell.units() {
-            Shared::Rate(_) => (Reason::RateLimited, units),
-            Shared::Permits(_) => (Reason::ConcurrencyExceeded, PERMITS),
-        };
-        let refused = |retry| self.final_answer(Some(stale_ms), reason, retry).by(limit);
-        let limit_of = principal.who().limits.get(limit);
-        if let Some(Allowance::Rate(pace)) = limit_of.map(|limit| limit.allowance)
-            && cost > pace.burst
-        {
-            // It can never pass, however long it waits.
-            return refused(None);
-        }
-        let (passed, is_new) = match mode {
-            Mode::Take => (Passed::default(), true),
-            Mode::Again { passed, lacked } => (passed, !lacked.has(limit)),
-            Mode::Peek => (Passed::default(), false),
-        };
-        if is_new {
-            cell.note_lack(cost);
-        }
-        let now = clock::now();
-        if let Some(retry) = cell.refused_for_ms(now, cost) {
-            return refused(Some(sooner(retry, wait_ms)));
-        }
-        let mut first = limit;
-        if let Some((place, rate)) = slowest_rate(principal, now, units, passed) {
-            if let Some(retry) = rate.refused_for_ms(now, units) {
-                let retry = Some(sooner(retry, rate.comes_in_ms(units)));
-                let answer = self.final_answer(Some(stale_ms), Reason::RateLimited, retry);
-                return answer.by(place);
-            }
-            if place != limit && !cell.is_of_permits() {
-                first = place;
-            }
-        }
-        let answer = match wait_ms {
-            Some(_) => refused(wait_ms),
-            None => self.cold(Some(stale_ms), Cold::Paced(limit)),
-        };
-        // A look asks for nothing.
-        let cold = (mode != Mode::Peek).then_some(Cold::Paced(first));
-        Answer { cold, ..answer }
-    }
-
     /// As [`View::decide`], where a check does not simply take from its credential's purse: a window ended, or limits
     /// count apart whom it names. On its own, so that other checks do not pay for it.
     #[inline(never)]
@@ -395,121 +333,6 @@ impl View {
         }
     }
 
-    /// Decides while nobody can be asked, as the caller's limits say; `None` where they do not let it go on, or one has nothing
-    /// left that it needs, and of callers that are not known.
-    #[cold]
-    pub(crate) fn go_on(
-        &self,
-        now: Mono,
-        request: &CheckRequest<'_>,
-        mode: Mode,
-    ) -> Option<Arc<Principal>> {
-        let may_lack = |limit: &PrincipalLimit| limit.on_unavailable == OnUnavailable::Allow;
-        let units = request.cost.units();
-        self.decide_anyway(now, request, Reason::Emergency, |principal| {
-            self.goes_on(now, principal.who())
-                && match mode {
-                    Mode::Peek => has_anyway(principal, units, may_lack),
-                    Mode::Take | Mode::Again { .. } => {
-                        self.count_anyway(principal, units, may_lack)
-                    }
-                }
-        })
-    }
-
-    /// Whether a caller's limits let its checks go on while its issuer cannot be asked. One that denies lets them use what is
-    /// held, as ever, but not on a stale view.
-    fn goes_on(&self, now: Mono, who: &Who) -> bool {
-        // Permits say nothing of checks, which need none; and where nothing says to go on, none does.
-        let says = |limit: &&PrincipalLimit| !matches!(limit.allowance, Allowance::Permits(_));
-        let denies = |limit: &PrincipalLimit| limit.on_unavailable == OnUnavailable::Deny;
-        let mut limits = who.limits.iter().filter(says);
-        !limits.clone().all(denies) && (self.is_ready(now) || !limits.any(denies))
-    }
-
-    /// Whether the issuer of a slot has not answered for a while: see `driver/silence.rs`.
-    pub(crate) fn is_silent(&self, slot: Slot) -> bool {
-        self.silent[slot.index()].load(Ordering::Relaxed)
-    }
-
-    /// Whether a caller's checks go on without its issuer, which is silent.
-    #[cold]
-    pub(crate) fn goes_on_alone(&self, who: &Who) -> bool {
-        self.is_silent(Slot::of(who.customer.as_str())) && self.goes_on(clock::of_checks(), who)
-    }
-
-    /// Where whom a check names is to stand before [`View::go_on`] can decide; `None` where that would not help.
-    #[cold]
-    pub(crate) fn to_tell_apart(&self, now: Mono, request: &CheckRequest<'_>) -> Option<Hash> {
-        let hash = self.hash(request.credential);
-        let pinned = self.principals.pin(hash);
-        let entry = pinned.get()?;
-        if !self.goes_on(now, entry.purse.principal().who()) {
-            return None;
-        }
-        match self.elsewhere(&mut None, (hash, entry), self.ledger_time(now), request) {
-            Err(Cold::Apart(hash)) => Some(hash),
-            _ => None,
-        }
-    }
-
-    /// Counts use that has happened, of every quota what there is and the rest without a lease; `None` of callers that
-    /// are not known.
-    #[cold]
-    pub(crate) fn record(
-        &self,
-        now: Mono,
-        request: &CheckRequest<'_>,
-        reason: Reason,
-    ) -> Option<Arc<Principal>> {
-        self.decide_anyway(now, request, reason, |principal| {
-            self.count_anyway(principal, request.cost.units(), |_| true)
-        })
-    }
-
-    /// As [`take_anyway`], and meters it; whether it was taken.
-    fn count_anyway(
-        &self,
-        principal: &Principal,
-        units: Units,
-        may_lack: impl Fn(&PrincipalLimit) -> bool,
-    ) -> bool {
-        let extra = &self.reservations.extra;
-        let meter = |unleased| extra.add(principal.who(), units, unleased);
-        take_anyway(principal, units, may_lack).map(meter).is_ok()
-    }
-
-    /// The caller of a check, however stale the view is, if `admits` does.
-    fn decide_anyway(
-        &self,
-        now: Mono,
-        request: &CheckRequest<'_>,
-        reason: Reason,
-        admits: impl FnOnce(&Principal) -> bool,
-    ) -> Option<Arc<Principal>> {
-        let entered = self.counts.enter();
-        if !self.open.load(Ordering::SeqCst) {
-            return None;
-        }
-        let hash = self.hash(request.credential);
-        let pinned = self.principals.pin(hash);
-        let entry = pinned.get()?;
-        let time = self.ledger_time(now);
-        let mut apart = None;
-        let purse = if time < entry.ends_at {
-            &entry.purse
-        } else {
-            self.elsewhere(&mut apart, (hash, entry), time, request)
-                .ok()?
-        };
-        let principal = purse.principal();
-        if !admits(principal) {
-            return None;
-        }
-        entered.leave(reason);
-        Some(principal.clone())
-    }
-
     /// The answer to a source that presents too many unknown credentials.
     pub(crate) fn throttled(&self, answer: &Answer) -> Outcome {
         let retry_after_ms = Some(SOURCE_RETRY_MS);
@@ -558,117 +381,6 @@ impl View {
     }
 }
 
-/// What only the driver does.
-impl View {
-    pub(crate) fn hash(&self, credential: &str) -> Hash {
-        self.hash_keys.hash(credential)
-    }
-
-    pub(crate) fn set_open(&self, open: bool) {
-        // ORDERING: SeqCst, paired with `Counts::enter`.
-        self.open.store(open, Ordering::SeqCst);
-    }
-
-    pub(crate) fn set_fresh_at(&self, at: Mono) {
-        self.fresh_at.fetch_max(at.0.max(1), Ordering::Relaxed);
-    }
-
-    pub(crate) fn set_silent(&self, slot: Slot, is_silent: bool) {
-        self.silent[slot.index()].store(is_silent, Ordering::Relaxed);
-    }
-
-    /// Nothing proves any more that the view is current.
-    pub(crate) fn doubt(&self) {
-        self.fresh_at.store(0, Ordering::Relaxed);
-    }
-
-    /// Says what ledger time is at `now`.
-    pub(crate) fn set_ledger_time(&self, now: Mono, time: LedgerTime) {
-        let ahead = time.0.wrapping_sub(now.0);
-        self.ledger_ahead.store(ahead, Ordering::Relaxed);
-    }
-
-    pub(crate) fn set_revisions(&self, acted: Revision, known: Revision) {
-        self.incarnation
-            .store(acted.incarnation.0, Ordering::Relaxed);
-        self.known.store(known.index, Ordering::Relaxed);
-        self.acted.store(acted.index, Ordering::Relaxed);
-    }
-
-    /// Whether a check of this credential would find a principal or a denial.
-    pub(crate) fn knows(&self, hash: Hash) -> bool {
-        let known = self.known.load(Ordering::Relaxed);
-        self.has(hash)
-            || self
-                .denials
-                .pin()
-                .get(&hash)
-                .is_some_and(|denial| denial.index >= known)
-    }
-
-    /// Whether a caller was used since the last call in a way that its meters do not show.
-    pub(crate) fn take_use(&self, hash: Hash) -> bool {
-        self.principals.pin(hash).get().is_some_and(|entry| {
-            let principals = entry.purse.and_next().map(Purse::principal);
-            principals.fold(false, |is_used, principal| principal.take_use() | is_used)
-        })
-    }
-
-    /// Whether a credential's caller stands here.
-    pub(crate) fn has(&self, hash: Hash) -> bool {
-        self.principals.pin(hash).get().is_some()
-    }
-
-    /// Takes in a caller, or gives it another purse.
-    pub(crate) fn admit(&self, hash: Hash, purse: Purse) {
-        let ends_at = if purse.principal().naming.is_none() {
-            purse.principal().ends_at()
-        } else {
-            LedgerTime(0)
-        };
-        self.principals.insert(hash, Entry { purse, ends_at });
-        self.denials.pin().remove(&hash);
-    }
-
-    /// Gives a caller pockets, if its purse can have them.
-    pub(crate) fn heat(&self, hash: Hash) -> Option<Arc<Hot>> {
-        let (purse, hot) = self.principals.pin(hash).get()?.purse.heated()?;
-        self.admit(hash, purse);
-        Some(hot)
-    }
-
-    /// Takes them from it again.
-    pub(crate) fn cool(&self, hash: Hash) {
-        let pinned = self.principals.pin(hash);
-        if let Some(purse) = pinned.get().and_then(|entry| entry.purse.cooled()) {
-            self.admit(hash, purse);
-        }
-    }
-
-    pub(crate) fn deny(&self, hash: Hash, denial: Denial) {
-        // The denial first: in between the credential is either still known or already denied.
-        self.denials.pin().insert(hash, denial);
-        self.forget(hash);
-    }
-
-    pub(crate) fn forget(&self, hash: Hash) {
-        self.principals.remove(hash);
-    }
-
-    /// Lets go of purses that no check can find any more: see [`Principals::sweep`].
-    pub(crate) fn sweep(&self) {
-        self.principals.sweep();
-    }
-
-    pub(crate) fn forget_denial(&self, hash: Hash) {
-        self.denials.pin().remove(&hash);
-    }
-
-    pub(crate) fn principals(&self) -> usize {
-        self.principals.len()
-    }
-}
-
 /// A number that no other process has: its keys are drawn at random, and do not follow from their hash.
 #[allow(
     clippy::cast_possible_truncation,
@@ -686,107 +398,6 @@ fn leave(entered: Entered<'_>, answer: &Answer) {
     }
 }
 
-/// A quota had too little: `Some` where its issuer said that nothing is left, with the quota that refuses longest, by its
-/// place in the plan, and when to ask again; `None`: ask.
-#[inline(never)]
-fn remembered(
-    (now, time): (Mono, LedgerTime),
-    principal: &Principal,
-    (limit, cost): (usize, Units),
-    only_looks: bool,
-) -> Option<(usize, Option<u64>)> {
-    use crate::cell::Refused;
-    let refusal = |(limit, cell): (&PrincipalLimit, &LimitCell)| {
-        let LimitCell::Quota(cell) = cell else {
-            return None;
-        };
-        let whole = limit.allowance.quota().map_or(0, |quota| quota.units);
-        Some(match (cell.refused(now, cost)?, cell.ends_at()) {
-            // No window ever has so many.
-            _ if cost > whole => None,
-            (Refused::Now { retry_after_ms }, _) => Some(retry_after_ms),
-            (Refused::ForGood, LedgerTime::NEVER) => None,
-            // The next window brings new units.
-            (Refused::ForGood, ends_at) => Some(ends_at.0.saturating_sub(time.0)),
-        })
-    };
-    let Some(first) = principal.cells().nth(limit).and_then(refusal) else {
-        // A look asks for nothing: by the last word there is too little.
-        return only_looks.then_some((limit, Some(UNAVAILABLE_RETRY_MS)));
-    };
-    let lasts = |retry: Option<u64>| retry.unwrap_or(u64::MAX);
-    let mut longest = (limit, first);
-    for (place, limited) in principal.cells().enumerate() {
-        if place != limit
-            && let Some(retry) = refusal(limited)
-            && lasts(retry) > lasts(longest.1)
-        {
-            longest = (place, retry);
-        }
-    }
-    Some(longest)
-}
-
-/// When there is enough for a check, in ms: from the issuer, or from the share here if it ever has.
-fn sooner(issuer_ms: u64, share_ms: Option<u64>) -> u64 {
-    share_ms.map_or(issuer_ms, |share_ms| share_ms.min(issuer_ms))
-}
-
-/// The caller's rate that has too little for longest, by its issuer's last word, and its place in the plan. It goes first:
-/// units of another would be taken for nothing. Those that let the check pass have given it theirs.
-#[cold]
-fn slowest_rate(
-    principal: &Principal,
-    now: Mono,
-    cost: Units,
-    passed: Passed,
-) -> Option<(usize, &ShareCell)> {
-    let cells = principal.cells().enumerate();
-    let short = cells.filter_map(|(limit, (_, cell))| match cell {
-        LimitCell::Share(cell) if !(passed.has(limit) || cell.is_of_permits()) => {
-            let is_refused =
-                cell.issuer_has_at(cost) > now || cell.refused_for_ms(now, cost).is_some();
-            (is_refused && cell.level() < cost).then_some((limit, cell))
-        }
-        _ => None,
-    });
-    short.max_by_key(|(_, cell)| {
-        (
-            cell.refused_for_ms(now, cost).is_some(),
-            cell.issuer_has_at(cost),
-        )
-    })
-}
-
-/// Whether a check of `cost` would probably pass: units here, or else by the issuer's last word.
-#[cold]
-pub(crate) fn look(principal: &Principal, now: Mono, cost: Units) -> Result<(), Short> {
-    for (place, (limit, cell)) in principal.cells().enumerate() {
-        cell.gather_for(cost);
-        match cell {
-            LimitCell::Quota(cell) => {
-                let quota = limit.allowance.quota().map_or(0, |quota| quota.units);
-                let here = cell.quota().free() >= cost;
-                let elsewhere = cell.refused(now, cost).is_none() && cell.remaining(quota) >= cost;
-                if !(here || elsewhere) {
-                    return Err(Short::Units(place));
-                }
-            }
-            LimitCell::Share(cell) => {
-                let exact = clock::now();
-                let is_rate = matches!(cell.units(), Shared::Rate(_));
-                if matches!(limit.allowance, Allowance::Rate(pace) if cost > pace.burst) {
-                    return Err(Short::Pace(place, None));
-                }
-                if is_rate && cell.level() < cost && cell.refused_for_ms(exact, cost).is_some() {
-                    return Err(Short::Pace(place, cell.comes_in_ms(cost)));
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -794,11 +405,12 @@ mod tests {
     use crate::principal::Parts;
     use crate::purse::tests::who;
     use std::collections::BTreeMap;
+    use std::sync::Arc;
     use tollgate_core::account::{Window, WindowId};
     use tollgate_core::calendar::Calendar;
-    use tollgate_core::catalog::Pace;
+    use tollgate_core::catalog::{Allowance, Pace};
     use tollgate_core::lessee::{Cell as _, Refusal};
-    use tollgate_core::message::LeaseState;
+    use tollgate_core::message::{LeaseState, Principal as Who, PrincipalLimit};
     use tollgate_core::rate::Rate;
     use tollgate_core::sharer::Refused;
 

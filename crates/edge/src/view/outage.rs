@@ -1,0 +1,131 @@
+//! Decisions while nobody can be asked, as `on_unavailable` says, and of use that has happened already: on a view however stale.
+
+use super::{Cold, Mode, View};
+use crate::clock;
+use crate::credential::Hash;
+use crate::decision::{CheckRequest, Reason};
+use crate::held::{has_anyway, take_anyway};
+use crate::principal::Principal;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tollgate_core::catalog::{Allowance, OnUnavailable};
+use tollgate_core::ids::{Slot, Units};
+use tollgate_core::message::{Principal as Who, PrincipalLimit};
+use tollgate_core::time::Mono;
+
+impl View {
+    /// Decides while nobody can be asked, as the caller's limits say; `None` where they do not let it go on, or one has nothing
+    /// left that it needs, and of callers that are not known.
+    #[cold]
+    pub(crate) fn go_on(
+        &self,
+        now: Mono,
+        request: &CheckRequest<'_>,
+        mode: Mode,
+    ) -> Option<Arc<Principal>> {
+        let may_lack = |limit: &PrincipalLimit| limit.on_unavailable == OnUnavailable::Allow;
+        let units = request.cost.units();
+        self.decide_anyway(now, request, Reason::Emergency, |principal| {
+            self.goes_on(now, principal.who())
+                && match mode {
+                    Mode::Peek => has_anyway(principal, units, may_lack),
+                    Mode::Take | Mode::Again { .. } => {
+                        self.count_anyway(principal, units, may_lack)
+                    }
+                }
+        })
+    }
+
+    /// Whether a caller's limits let its checks go on while its issuer cannot be asked. One that denies lets them use what is
+    /// held, as ever, but not on a stale view.
+    fn goes_on(&self, now: Mono, who: &Who) -> bool {
+        // Permits say nothing of checks, which need none; and where nothing says to go on, none does.
+        let says = |limit: &&PrincipalLimit| !matches!(limit.allowance, Allowance::Permits(_));
+        let denies = |limit: &PrincipalLimit| limit.on_unavailable == OnUnavailable::Deny;
+        let mut limits = who.limits.iter().filter(says);
+        !limits.clone().all(denies) && (self.is_ready(now) || !limits.any(denies))
+    }
+
+    /// Whether the issuer of a slot has not answered for a while: see `driver/silence.rs`.
+    pub(crate) fn is_silent(&self, slot: Slot) -> bool {
+        self.silent[slot.index()].load(Ordering::Relaxed)
+    }
+
+    /// Whether a caller's checks go on without its issuer, which is silent.
+    #[cold]
+    pub(crate) fn goes_on_alone(&self, who: &Who) -> bool {
+        self.is_silent(Slot::of(who.customer.as_str())) && self.goes_on(clock::of_checks(), who)
+    }
+
+    /// Where whom a check names is to stand before [`View::go_on`] can decide; `None` where that would not help.
+    #[cold]
+    pub(crate) fn to_tell_apart(&self, now: Mono, request: &CheckRequest<'_>) -> Option<Hash> {
+        let hash = self.hash(request.credential);
+        let pinned = self.principals.pin(hash);
+        let entry = pinned.get()?;
+        if !self.goes_on(now, entry.purse.principal().who()) {
+            return None;
+        }
+        match self.elsewhere(&mut None, (hash, entry), self.ledger_time(now), request) {
+            Err(Cold::Apart(hash)) => Some(hash),
+            _ => None,
+        }
+    }
+
+    /// Counts use that has happened, of every quota what there is and the rest without a lease; `None` of callers that
+    /// are not known.
+    #[cold]
+    pub(crate) fn record(
+        &self,
+        now: Mono,
+        request: &CheckRequest<'_>,
+        reason: Reason,
+    ) -> Option<Arc<Principal>> {
+        self.decide_anyway(now, request, reason, |principal| {
+            self.count_anyway(principal, request.cost.units(), |_| true)
+        })
+    }
+
+    /// As [`take_anyway`], and meters it; whether it was taken.
+    fn count_anyway(
+        &self,
+        principal: &Principal,
+        units: Units,
+        may_lack: impl Fn(&PrincipalLimit) -> bool,
+    ) -> bool {
+        let extra = &self.reservations.extra;
+        let meter = |unleased| extra.add(principal.who(), units, unleased);
+        take_anyway(principal, units, may_lack).map(meter).is_ok()
+    }
+
+    /// The caller of a check, however stale the view is, if `admits` does.
+    fn decide_anyway(
+        &self,
+        now: Mono,
+        request: &CheckRequest<'_>,
+        reason: Reason,
+        admits: impl FnOnce(&Principal) -> bool,
+    ) -> Option<Arc<Principal>> {
+        let entered = self.counts.enter();
+        if !self.open.load(Ordering::SeqCst) {
+            return None;
+        }
+        let hash = self.hash(request.credential);
+        let pinned = self.principals.pin(hash);
+        let entry = pinned.get()?;
+        let time = self.ledger_time(now);
+        let mut apart = None;
+        let purse = if time < entry.ends_at {
+            &entry.purse
+        } else {
+            self.elsewhere(&mut apart, (hash, entry), time, request)
+                .ok()?
+        };
+        let principal = purse.principal();
+        if !admits(principal) {
+            return None;
+        }
+        entered.leave(reason);
+        Some(principal.clone())
+    }
+}
