@@ -17,7 +17,7 @@ use crate::share::DIVIDE_MS;
 use crate::time::Mono;
 use std::collections::BTreeMap;
 
-/// Accounts of single users and addresses that one issuer remembers; each takes about 2 KB, until a minute after its last
+/// Accounts of single users and addresses that one issuer remembers; each takes 2 to 3 KB, until a minute after its last
 /// check and until its bucket is full: with `rate = "5/h"` and `burst = 5` for an hour. Beyond them they share their limit's
 /// common account.
 pub const CALLERS_MAX: usize = 100_000;

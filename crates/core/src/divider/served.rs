@@ -10,8 +10,8 @@ use crate::share::most_by_another;
 use crate::time::Mono;
 use std::collections::VecDeque;
 
-/// Asks of one account that are remembered; the oldest makes room.
-const KEPT_MAX: usize = 64;
+/// Asks of one account that are remembered, of 32 bytes each; the oldest makes room. Two edges have so many under way at most.
+const KEPT_MAX: usize = 2 * super::ASKS_MAX;
 
 #[derive(Clone, Copy, Debug)]
 struct Taken {

@@ -61,7 +61,7 @@ impl<C: Cell> Sharer<C> {
                 if row.take(now, line, &deadline) {
                     self.counts.shares = self.counts.shares.saturating_add(1);
                     if !line.share.is_none() {
-                        for ask in row.pace.take_behind(0) {
+                        for ask in row.pace.take_behind() {
                             self.asks.end(ask);
                             let end = AskEnd::LookAgain;
                             self.outputs.push_back(Output::Asked { ask, end });
@@ -136,7 +136,7 @@ impl<C: Cell> Sharer<C> {
         row.pace.note_end(ask, end);
         if let AskEnd::Refused(refused) = end {
             row.refusals.note(now);
-            for ask in row.pace.take_behind(refused.cost) {
+            for ask in row.pace.take_refused(now, ask, refused) {
                 self.asks.end(ask);
                 self.outputs.push_back(Output::Asked { ask, end });
             }

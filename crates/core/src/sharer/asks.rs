@@ -213,9 +213,19 @@ impl Pace {
         Some((number, cost))
     }
 
-    /// Those behind the asks that want at least so much.
-    pub(super) fn take_behind(&mut self, cost: Units) -> Vec<AskNo> {
-        let taken = self.behind.extract_if(.., |(_, wanted, _)| *wanted >= cost);
+    /// All that are behind the asks.
+    pub(super) fn take_behind(&mut self) -> Vec<AskNo> {
+        self.behind.drain(..).map(|(number, ..)| number).collect()
+    }
+
+    /// Those of them that the refusal of an ask holds for, too. Where it may come again at once, it had only waited too long
+    /// here: those that came after it have more time.
+    pub(super) fn take_refused(&mut self, now: Mono, ask: AskNo, refused: Refused) -> Vec<AskNo> {
+        let was_late = refused.comes_at.since_ms(now) == 1;
+        let is_meant = |(number, cost, _): &mut (AskNo, Units, bool)| {
+            *cost >= refused.cost && !(was_late && *number > ask)
+        };
+        let taken = self.behind.extract_if(.., is_meant);
         taken.map(|(number, ..)| number).collect()
     }
 
@@ -270,6 +280,24 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_check_that_had_no_time_left_is_refused_without_those_that_came_after_it() {
+        let now = Mono(5000);
+        let behind = |retry_ms| {
+            let mut pace = Pace::new();
+            [1, 3]
+                .into_iter()
+                .for_each(|number| pace.push(AskNo(number), 1));
+            let refused = Refused {
+                comes_at: now.plus_ms(retry_ms),
+                ..Refused::all(now)
+            };
+            pace.take_refused(now, AskNo(2), refused)
+        };
+        assert_eq!(behind(1), [AskNo(1)]);
+        assert_eq!(behind(2), [AskNo(1), AskNo(3)]);
+    }
 
     #[test]
     fn only_checks_behind_others_are_crowded_out_however_many_have_given_up_before() {
