@@ -11,6 +11,7 @@ use crate::purse::{Passed, Short};
 use crate::share::{ShareCell, Shared, wait_ms};
 use std::sync::Arc;
 use tollgate_core::account::{AccountId, Name};
+use tollgate_core::catalog::Allowance;
 use tollgate_core::ids::Units;
 use tollgate_core::message::{Principal as Who, PrincipalLimit};
 use tollgate_counters::{
@@ -102,9 +103,20 @@ impl Held {
             }
             LimitShort::Rate { index, short } => {
                 // Permits first: they take longer to come than the word of a rate's issuer lasts.
-                match permits.iter().find(|(.., cell)| cell.level() < PERMITS) {
+                let limit = limit_of(&places(&rates), index);
+                let allowance = principal
+                    .who()
+                    .limits
+                    .get(limit)
+                    .map(|limit| limit.allowance);
+                let may_pass =
+                    !matches!(allowance, Some(Allowance::Rate(pace)) if units > pace.burst);
+                match permits
+                    .iter()
+                    .find(|(.., cell)| may_pass && cell.level() < PERMITS)
+                {
                     Some((limit, ..)) => Short::Pace(*limit, None),
-                    None => Short::Pace(limit_of(&places(&rates), index), wait_ms(short)),
+                    None => Short::Pace(limit, wait_ms(short)),
                 }
             }
         })?;

@@ -215,7 +215,8 @@ impl View {
             Err(Short::Units(limit)) => {
                 purse.principal().note_use();
                 let time = self.ledger_time(now);
-                let only_looks = mode == Mode::Peek && !self.goes_on_alone(purse.principal().who());
+                let only_looks =
+                    mode == Mode::Peek && !self.goes_on_by(purse.principal().who(), limit);
                 match remembered((now, time), purse.principal(), (limit, cost), only_looks) {
                     Some((limit, retry)) => {
                         let reason = Reason::QuotaExceeded;
@@ -404,15 +405,17 @@ mod tests {
     use crate::cell::EdgeCell;
     use crate::principal::Parts;
     use crate::purse::tests::who;
+    use crate::share::End;
     use std::collections::BTreeMap;
     use std::sync::Arc;
     use tollgate_core::account::{Window, WindowId};
     use tollgate_core::calendar::Calendar;
-    use tollgate_core::catalog::{Allowance, Pace};
+    use tollgate_core::catalog::{Allowance, OnUnavailable, Pace};
     use tollgate_core::lessee::{Cell as _, Refusal};
     use tollgate_core::message::{LeaseState, Principal as Who, PrincipalLimit};
     use tollgate_core::rate::Rate;
-    use tollgate_core::sharer::Refused;
+    use tollgate_core::share::Share;
+    use tollgate_core::sharer::{Cell as _, Deadline as _, Refused};
 
     const OWN: &str = "live/acme/-/key=k1/calls/open";
 
@@ -541,7 +544,33 @@ mod tests {
             until: Mono(0),
             comes_at: Mono(u64::MAX),
         });
+        let wanted = || [0, 1].map(|rate| parts.shares[rate].1.wanted());
+        let [first, second] = wanted();
         assert_eq!(answer().cold, Some(Cold::Paced(1)));
+        assert_eq!(wanted(), [first, second + 1], "it is demand where it asks");
+    }
+
+    #[test]
+    fn a_check_that_cannot_go_on_takes_nothing_of_a_rate() {
+        let view = View::new(HashKeys::new((1, 2)), 600_000);
+        view.set_open(true);
+        view.set_fresh_at(Mono(10));
+        let accounts = ["live/acme/-/customer/pace/open", OWN];
+        let mut who = Who::clone(&who("k1", &accounts.map(|account| (account, "requests"))));
+        let (refill, cap) = (Rate::per_hour_at_most(1), 1);
+        who.limits[0].allowance = Allowance::Rate(Pace {
+            rate: refill,
+            burst: cap,
+        });
+        who.limits[1].on_unavailable = OnUnavailable::Emergency;
+        let parts = Parts::gather(&who, &BTreeMap::new(), &[]);
+        view.admit(view.hash("k1"), Purse::new(Arc::new(who), &parts));
+        let (rate, end) = (&parts.shares[0].1, End::new(Mono(u64::MAX)));
+        rate.replace(Mono(0), Share { refill, cap }, 1, &end);
+        let goes_on = || view.go_on(Mono(20), &CheckRequest::new("k1"), Mode::Take);
+        assert!(goes_on().is_none(), "the quota has nothing here");
+        parts.accounts[0].1.deposit(1);
+        assert!(goes_on().is_some());
     }
 
     #[test]

@@ -27,12 +27,9 @@ impl View {
         let units = request.cost.units();
         self.decide_anyway(now, request, Reason::Emergency, |principal| {
             self.goes_on(now, principal.who())
-                && match mode {
-                    Mode::Peek => has_anyway(principal, units, may_lack),
-                    Mode::Take | Mode::Again { .. } => {
-                        self.count_anyway(principal, units, may_lack)
-                    }
-                }
+                // A look first: what a rate gives is not put back.
+                && has_anyway(principal, units, may_lack)
+                && (mode == Mode::Peek || self.count_anyway(principal, units, may_lack))
         })
     }
 
@@ -55,6 +52,13 @@ impl View {
     #[cold]
     pub(crate) fn goes_on_alone(&self, who: &Who) -> bool {
         self.is_silent(Slot::of(who.customer.as_str())) && self.goes_on(clock::of_checks(), who)
+    }
+
+    /// Whether they do, and this limit, by its place in the plan, is one that says so.
+    #[cold]
+    pub(super) fn goes_on_by(&self, who: &Who, limit: usize) -> bool {
+        let allows = |limit: &PrincipalLimit| limit.on_unavailable != OnUnavailable::Deny;
+        who.limits.get(limit).is_some_and(allows) && self.goes_on_alone(who)
     }
 
     /// Where whom a check names is to stand before [`View::go_on`] can decide; `None` where that would not help.

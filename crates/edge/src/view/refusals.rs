@@ -43,35 +43,41 @@ impl View {
             // It can never pass, however long it waits.
             return refused(None);
         }
-        let (passed, is_new) = match mode {
-            Mode::Take => (Passed::default(), true),
-            Mode::Again { passed, lacked } => (passed, !lacked.has(limit)),
-            Mode::Peek => (Passed::default(), false),
+        let (passed, lacked) = match mode {
+            Mode::Take => (Passed::default(), Passed::default()),
+            Mode::Again { passed, lacked } => (passed, lacked),
+            Mode::Peek => (Passed::default(), Passed::all()),
         };
-        if is_new {
-            cell.note_lack(cost);
-        }
+        // A check is demand once, for the limit that refuses it or that it asks for.
+        let note_lack = |(limit, cell): (usize, &ShareCell), cost| {
+            if !lacked.has(limit) {
+                cell.note_lack(cost);
+            }
+        };
         let now = clock::now();
         if let Some(retry) = cell.refused_for_ms(now, cost) {
+            note_lack((limit, cell), cost);
             return refused(Some(sooner(retry, wait_ms)));
         }
-        let mut first = limit;
+        let mut first = (limit, cell);
         if let Some((place, rate)) = slowest_rate(principal, now, units, passed) {
             if let Some(retry) = rate.refused_for_ms(now, units) {
+                note_lack((place, rate), units);
                 let retry = Some(sooner(retry, rate.comes_in_ms(units)));
                 let answer = self.final_answer(Some(stale_ms), Reason::RateLimited, retry);
                 return answer.by(place);
             }
-            if place != limit && !cell.is_of_permits() {
-                first = place;
+            if !cell.is_of_permits() {
+                first = (place, rate);
             }
         }
+        note_lack(first, cost);
         let answer = match wait_ms {
             Some(_) => refused(wait_ms),
             None => self.cold(Some(stale_ms), Cold::Paced(limit)),
         };
         // A look asks for nothing.
-        let cold = (mode != Mode::Peek).then_some(Cold::Paced(first));
+        let cold = (mode != Mode::Peek).then_some(Cold::Paced(first.0));
         Answer { cold, ..answer }
     }
 }

@@ -241,10 +241,10 @@ async fn a_rate_that_allows_goes_on_within_what_is_held_of_a_quota_that_denies()
         on_unavailable: OnUnavailable::Allow,
         ..rate(100, 1)
     };
-    let limits = [pace, stating(OnUnavailable::Deny)];
+    let limits = [stating(OnUnavailable::Deny), pace];
     let keys = ["one", "two"].map(|customer| world.state().add_customer(customer, &limits));
     let config = EdgeConfig {
-        max_stale: Duration::from_secs(2),
+        max_stale: Duration::from_secs(8),
         ..world.config("e")
     };
     let edge = ready(config).await;
@@ -259,6 +259,8 @@ async fn a_rate_that_allows_goes_on_within_what_is_held_of_a_quota_that_denies()
     assert!(passed > 0);
     assert_eq!(edge.check(&one).reason(), Reason::Unavailable);
     assert!(edge.peek(&two).await.is_allowed(), "it has units");
+    let all = two.with_cost(Cost::new(QUOTA).unwrap());
+    assert_eq!(edge.peek(&all).await.reason(), Reason::QuotaExceeded);
     // Now the key may have been revoked.
     world.state().mute(NodeId(2));
     until("nobody is there", || !edge.status().ready).await;

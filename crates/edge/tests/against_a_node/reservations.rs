@@ -228,6 +228,12 @@ async fn a_request_that_gets_no_permit_takes_nothing_of_rate_and_quota() {
         let refused = reserve(&edge, &key, 1).await;
         assert_eq!(refused, Err(Reason::ConcurrencyExceeded));
     }
+    let beyond_the_burst = reserve(&edge, &key, 3).await;
+    assert_eq!(
+        beyond_the_burst,
+        Err(Reason::RateLimited),
+        "no permit helps"
+    );
     assert_eq!(edge.settle(first, None), Ok(1));
     reserve_many(&edge, &key, 1, 1).await;
     assert!(edge.close(DEADLINE).await.closed);
