@@ -93,7 +93,13 @@ fn figures_of_customers_whom_only_shares_serve() {
         ..traffic
     };
     let (seldom, batch, slow) = (spread([10; EDGES]), batches(25, 500), moving(21));
+    let pressing = |_, _, chance: &mut Chance| 500 * at_random(chance, 400 * 3600 / 500);
     let kept = [
+        (
+            "batches of 500 at random, 1,200 of 1,000/s",
+            traffic(60_000, 1000, &pressing),
+            55.0,
+        ),
         (
             "moving, 700 of 1,000/s",
             traffic(60_000, 1000, &moving(700)),
