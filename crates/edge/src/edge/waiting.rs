@@ -1,5 +1,5 @@
 //! Checks that wait: they look, ask for what is lacking and look again, until there is an answer or no time left. What
-//! becomes of them then, their limits say ([`Otherwise`]). Next: [`super::lacking`].
+//! becomes of them then, their limits say ([`Otherwise`]). Next: [`mod@super::lacking`].
 
 use super::lacking::{Lacking, lacking};
 use super::{Edge, is_over};
@@ -29,7 +29,7 @@ const HALVES_MAX: usize = 4;
 pub(super) enum Otherwise {
     /// It is refused as unavailable.
     Refuse,
-    /// Its limits say: see [`View::go_on`].
+    /// Its limits say: see [`View::go_on`](crate::view::View::go_on).
     GoOn,
     /// It has happened, and counts.
     Count,
@@ -37,7 +37,7 @@ pub(super) enum Otherwise {
 
 impl Edge {
     /// Looks, and asks for what is lacking, until there is an answer or no time left. `take` is as for
-    /// [`View::decide`], with the time and the rates that let this check pass.
+    /// [`View::decide`](crate::view::View::decide), with the time and the rates that let this check pass.
     pub(super) async fn wait<T>(
         &self,
         request: &CheckRequest<'_>,

@@ -105,7 +105,7 @@ impl View {
         self.principals.remove(hash);
     }
 
-    /// Lets go of purses that no check can find any more: see [`Principals::sweep`].
+    /// Lets go of purses that no check can find any more: see [`crate::principals::Principals::sweep`].
     pub(crate) fn sweep(&self) {
         self.principals.sweep();
     }
