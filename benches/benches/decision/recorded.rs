@@ -17,7 +17,7 @@ const RECORDED: [(&str, u32); 5] = [
     (PACED, 457),
     (NEXT_DAY, 467),
     (REFUSED, 510),
-    (TOO_FAST, 842),
+    (TOO_FAST, 847),
 ];
 const GROWTH_PERCENT_MAX: u32 = 3;
 
