@@ -350,8 +350,10 @@ impl SnapshotFile {
             folder::rename_durably(&self.path, &target)?;
         } else {
             let part = target.with_extension(EXTENSION_PART);
-            fs::copy(&self.path, &part).at("copy", &self.path)?;
-            folder::sync_file(&File::open(&part).at("open", &part)?, &part);
+            let mut copy = File::create(&part).at("create", &part)?;
+            // From what is open: whose it is may have removed it for a newer one.
+            std::io::copy(&mut self.source().inner, &mut copy).at("copy", &self.path)?;
+            folder::sync_file(&copy, &part);
             folder::rename_durably(&part, &target)?;
         }
         Self::open(&target)

@@ -133,6 +133,12 @@ fn no_seed_breaks_a_promise() {
     }
 }
 
+/// In it a leader removes a snapshot that is on its way.
+#[test]
+fn a_seed_that_once_failed_passes() {
+    must_pass(273_944_857_694_983);
+}
+
 #[test]
 fn a_seed_gives_the_same_run_again() {
     if layer().is_some() {
