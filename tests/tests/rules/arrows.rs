@@ -19,6 +19,7 @@ use serde_json::Value;
 
 /// Each workspace package and the workspace packages that may be below it, at any depth.
 const MAY_BE_BELOW: &[(&str, &[&str])] = &[
+    ("tollgate-api", &[]),
     ("tollgate-core", &[]),
     ("tollgate-counters", &[]),
     ("tollgate-ports", &[]),
@@ -26,7 +27,12 @@ const MAY_BE_BELOW: &[(&str, &[&str])] = &[
     ("tollgate-http", &["tollgate-core", "tollgate-wire"]),
     (
         "tollgate-node",
-        &["tollgate-core", "tollgate-http", "tollgate-wire"],
+        &[
+            "tollgate-api",
+            "tollgate-core",
+            "tollgate-http",
+            "tollgate-wire",
+        ],
     ),
     (
         "tollgate-edge",
@@ -45,6 +51,7 @@ const MAY_BE_BELOW: &[(&str, &[&str])] = &[
     (
         "tollgate",
         &[
+            "tollgate-api",
             "tollgate-core",
             "tollgate-counters",
             "tollgate-edge",
@@ -64,6 +71,7 @@ const MAY_BE_BELOW: &[(&str, &[&str])] = &[
 /// What is shipped; the proofs may see all of it.
 const PRODUCT: &[&str] = &[
     "tollgate",
+    "tollgate-api",
     "tollgate-core",
     "tollgate-counters",
     "tollgate-edge",

@@ -8,9 +8,12 @@ pub const CLUSTER_VERSION_FIRST: u32 = 1;
 /// The cluster version that allows tagged records.
 pub const CLUSTER_VERSION_2: u32 = 2;
 
+/// The cluster version that has statements, deliveries, tokens and approvals.
+pub const CLUSTER_VERSION_3: u32 = 3;
+
 /// The newest cluster version that this build supports. A cluster version says which commands the
 /// log may contain and what they mean.
-pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_2;
+pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_3;
 
 /// The oldest edge protocol that a node of this build serves.
 pub const EDGE_PROTOCOL_FIRST: u16 = 1;
@@ -18,8 +21,11 @@ pub const EDGE_PROTOCOL_FIRST: u16 = 1;
 /// The edge protocol that has tagged messages.
 pub const EDGE_PROTOCOL_2: u16 = 2;
 
+/// The edge protocol whose reports say when the usage happened.
+pub const EDGE_PROTOCOL_3: u16 = 3;
+
 /// The newest edge protocol that this build speaks.
-pub const EDGE_PROTOCOL: u16 = EDGE_PROTOCOL_2;
+pub const EDGE_PROTOCOL: u16 = EDGE_PROTOCOL_3;
 
 /// The lowest and the highest edge protocol of this build, as a `Hello` states them.
 pub const EDGE_PROTOCOLS: (u16, u16) = (EDGE_PROTOCOL_FIRST, EDGE_PROTOCOL);

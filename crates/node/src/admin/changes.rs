@@ -112,7 +112,7 @@ impl About {
                 Some(parsed.map_err(|_| problem::field("If-Match", &tag, expected))?)
             }
         };
-        let principal = caller.0.name().clone();
+        let principal = caller.name().clone();
         Ok(Self {
             principal,
             reason: reason.into(),

@@ -18,6 +18,7 @@ mod metrics;
 mod nodes;
 mod problem;
 mod roles;
+mod routes;
 mod seats;
 mod status;
 mod version;
@@ -38,7 +39,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::get;
 use problem::Problem;
 use roles::Caller;
 use std::collections::{BTreeMap, HashMap};
@@ -174,60 +175,8 @@ impl AdminListener {
 /// Serves the admin API over TLS until the node stops.
 pub async fn serve(listener: AdminListener, tls: Tls, state: Arc<AdminState>, fatal: Fatal) {
     let acceptor = TlsAcceptor::from(tls.server_config(&["h2", "http/1.1"]));
-    let only = |roles| middleware::from_fn_with_state(roles, roles::only);
-    let router = Router::new()
-        .route("/admin/v1/keys", get(listings::keys))
-        .route("/admin/v1/seats", get(seats::list))
-        .route("/admin/v1/customers", get(listings::customers))
-        .route("/admin/v1/licenses", get(listings::licenses))
-        .route("/admin/v1/plans", get(listings::plans))
-        .route("/admin/v1/routes", get(listings::routes))
-        .route("/admin/v1/meters", get(listings::meters))
-        .route(
-            "/admin/v1/identity-providers",
-            get(listings::identity_providers),
-        )
-        .route("/admin/v1/usage", get(listings::usage))
-        .route("/admin/v1/accounts", get(listings::accounts))
-        .route("/admin/v1/credits", get(billing::credits))
-        .route("/admin/v1/events", get(billing::events))
-        .route("/admin/v1/audit", get(listings::audit))
-        .route("/admin/v1/status", get(status::status))
-        .route_layer(only(roles::READING))
-        .merge(
-            Router::new()
-                .route("/admin/v1/keys", post(changes::create_key))
-                .route("/admin/v1/keys/{id}/rotate", post(changes::rotate_key))
-                .route("/admin/v1/keys/{id}/revoke", post(changes::revoke_key))
-                .route("/admin/v1/keys/{id}/suspend", post(credentials::suspend))
-                .route("/admin/v1/keys/{id}/resume", post(credentials::resume))
-                .route("/admin/v1/keys/import", post(credentials::import))
-                .route("/admin/v1/keys/find", post(credentials::find_imported))
-                .route("/admin/v1/seats/assign", post(seats::assign))
-                .route("/admin/v1/seats/release", post(seats::release))
-                .route_layer(only(roles::KEYS)),
-        )
-        .merge(
-            Router::new()
-                .route("/admin/v1/write-offs", post(write_off::write_off))
-                .route("/admin/v1/write-offs/lost", post(lost::write_off_lost))
-                .route("/admin/v1/credits", post(billing::add_credit))
-                .route_layer(only(roles::BALANCES)),
-        )
-        .merge(
-            Router::new()
-                .route("/admin/v1/apply", post(changes::apply))
-                .route_layer(only(roles::CATALOG)),
-        )
-        .merge(
-            Router::new()
-                .route("/admin/v1/cluster/upgrade", post(version::upgrade))
-                .route("/admin/v1/nodes", post(nodes::add))
-                .route("/admin/v1/nodes/{id}/drain", post(nodes::drain))
-                .route("/admin/v1/nodes/{id}/resume", post(nodes::resume))
-                .route("/admin/v1/nodes/{id}/remove", post(nodes::remove))
-                .route_layer(only(roles::NODES)),
-        )
+    let (api, _document) = routes::all().split_for_parts();
+    let router = api
         .merge(open_routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)

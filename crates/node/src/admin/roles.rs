@@ -7,6 +7,7 @@ use super::problem;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use tollgate_core::account::Name;
 use tollgate_wire::identity::{PeerIdentity, Role};
 
 /// Every administrative role may read everything.
@@ -23,6 +24,13 @@ pub(super) const NODES: &[Role] = &[Role::Admin];
 /// The identity in the client's certificate, which is attached to every request of its connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller(pub(super) PeerIdentity);
+
+impl Caller {
+    /// The name under which the audit log records this caller.
+    pub(super) fn name(&self) -> &Name {
+        self.0.name()
+    }
+}
 
 /// Lets only certificates of some roles pass.
 pub(super) async fn only(

@@ -1,0 +1,7 @@
+//! The ledger's tests of statements, deliveries, tokens, approvals and sign-ups.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "helpers of tests, which clippy does not see as such"
+)]
