@@ -3,3 +3,5 @@
 //! The node serves these types and generates its OpenAPI document from them, and the command line
 //! uses them as a client. They are separate from the stored records, which are frozen. Doc comments
 //! in this crate become the descriptions in the document, so they are written for users.
+
+pub mod traffic;

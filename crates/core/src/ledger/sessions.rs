@@ -207,10 +207,10 @@ impl Ledger {
             self.settle(report.session, line);
         }
         for line in &report.usage {
-            self.count_usage(report.session, line);
+            self.count_usage(report.session, line, time);
             planted!(further_meters_billed_twice, {
                 if line.meter.as_str() != crate::model::terms::REQUESTS {
-                    self.count_usage(report.session, line);
+                    self.count_usage(report.session, line, time);
                 }
             });
         }

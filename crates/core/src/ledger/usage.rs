@@ -187,10 +187,17 @@ pub struct Folding {
 }
 
 impl Ledger {
-    pub(crate) fn count_usage(&mut self, session: SessionId, line: &UsageLine) {
+    /// Books a line of a report. `happened` is a moment in the quarter of an hour in which the usage
+    /// happened, and is never later than the present. An undated report passes the present.
+    pub(crate) fn count_usage(
+        &mut self,
+        session: SessionId,
+        line: &UsageLine,
+        happened: LedgerTime,
+    ) {
         let mut key = UsageKey {
             license: line.license.clone(),
-            hour: self.meta.time.hour(),
+            hour: happened.hour(),
             environment: line.environment,
             meter: line.meter.clone(),
             key: Some(line.key.clone()),
