@@ -5,3 +5,5 @@
 //! in this crate become the descriptions in the document, so they are written for users.
 
 pub mod traffic;
+
+pub mod access;

@@ -273,6 +273,20 @@ impl AdminClient {
         headers: &Headers<'_>,
         body: &Value,
     ) -> Result<T, Failure> {
+        self.change(Method::POST, path, headers, body).await
+    }
+
+    /// Sends a change with any method, such as PUT, PATCH or DELETE.
+    ///
+    /// # Errors
+    /// Fails like [`Self::post`].
+    pub async fn change<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &Headers<'_>,
+        body: &Value,
+    ) -> Result<T, Failure> {
         let mut headers = headers.to_vec();
         let drawn = draw_key()?;
         if !headers.iter().any(|(name, _)| *name == IDEMPOTENCY_KEY) {
@@ -280,7 +294,7 @@ impl AdminClient {
         }
         headers.push(JSON);
         let asked = Asked {
-            method: Method::POST,
+            method,
             path,
             headers,
             body: json(body)?,
@@ -323,7 +337,13 @@ impl AdminClient {
             }
             match self.try_at(*addr, asked, left).await {
                 Tried::Answer(bytes) => {
-                    return serde_json::from_slice(&bytes).map_err(|e| {
+                    // A response without content, such as a 204, is read as `null`.
+                    let json = if bytes.is_empty() {
+                        b"null"
+                    } else {
+                        &bytes[..]
+                    };
+                    return serde_json::from_slice(json).map_err(|e| {
                         let path = asked.path;
                         Failure::failed(format!(
                             "{addr} sent an unexpected response to {path}: {e}"

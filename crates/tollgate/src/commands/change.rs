@@ -3,6 +3,7 @@
 use crate::admin::client::{AdminClient, IDEMPOTENCY_KEY, draw_key};
 use crate::cli::args::Change;
 use crate::cli::output::{Exit, Failure, command_line};
+use hyper::Method;
 use serde_json::Value;
 
 /// Returns the value of the `If-Match` header if a base revision was given.
@@ -19,13 +20,43 @@ pub(super) async fn post(
     change: &Change,
     body: &Value,
 ) -> Result<Value, Failure> {
-    post_as(std::env::args().collect(), client, path, change, body).await
+    send(client, Method::POST, path, change, body).await
+}
+
+/// Like [`post`], with another method such as PUT, PATCH or DELETE.
+pub(super) async fn send(
+    client: &AdminClient,
+    method: Method,
+    path: &str,
+    change: &Change,
+    body: &Value,
+) -> Result<Value, Failure> {
+    send_as(
+        std::env::args().collect(),
+        client,
+        method,
+        path,
+        change,
+        body,
+    )
+    .await
 }
 
 /// Like [`post`], but suggests `command` for a retry instead of what was typed.
 pub(super) async fn post_as(
     command: Vec<String>,
     client: &AdminClient,
+    path: &str,
+    change: &Change,
+    body: &Value,
+) -> Result<Value, Failure> {
+    send_as(command, client, Method::POST, path, change, body).await
+}
+
+async fn send_as(
+    command: Vec<String>,
+    client: &AdminClient,
+    method: Method,
     path: &str,
     change: &Change,
     body: &Value,
@@ -37,7 +68,7 @@ pub(super) async fn post_as(
     };
     let mut headers = vec![(IDEMPOTENCY_KEY, key.as_str())];
     headers.extend(revision.as_deref().map(|revision| ("if-match", revision)));
-    let done = client.post(path, &headers, body).await;
+    let done = client.change(method, path, &headers, body).await;
     done.map_err(|mut failure| {
         if failure.exit == Exit::Unavailable {
             let again = again(command.into_iter(), &key, change.idempotency_key.is_none());
