@@ -7,3 +7,4 @@
 pub mod traffic;
 
 pub mod access;
+pub mod delivery;
