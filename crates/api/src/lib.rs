@@ -8,3 +8,5 @@ pub mod traffic;
 
 pub mod access;
 pub mod delivery;
+pub mod statements;
+pub mod usage;

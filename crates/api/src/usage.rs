@@ -1,0 +1,171 @@
+//! Usage records, usage over time, and the totals that `tollgate usage reconcile` compares.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+/// The `type` of the CloudEvent of a usage record.
+pub const USAGE_EVENT_TYPE: &str = "tollgate.usage";
+
+/// The usage of one meter by one key within one hour. A record never changes. An hour can have
+/// several records, such as when some of its usage was reported late, and their units add up.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UsageRecord {
+    /// The record's id, which is the same in every export and on every node.
+    pub id: String,
+    /// The record's position in the archive. Later records have higher numbers.
+    pub number: u64,
+    /// The hour in which the usage happened, such as `2027-01-05T14:00:00Z`.
+    pub hour: String,
+    /// The start of the hour, or the start of the billing period if that began within the hour.
+    pub time: String,
+    /// The same moment as `time`, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The start of the hour in which the cluster received the usage.
+    pub received_ms: u64,
+    /// The customer's id.
+    pub customer: String,
+    /// The license's id.
+    pub license: String,
+    /// The key's public id.
+    pub key: String,
+    /// The meter.
+    pub meter: String,
+    /// The number of units.
+    pub units: u64,
+    /// `live` or `test`. The usage of test keys is never billed.
+    pub environment: String,
+    /// The billing period in which the usage happened, such as `2027-01`. Test usage has none.
+    pub period: Option<String>,
+    /// The period whose statement has these units. It differs from `period` if the usage was
+    /// reported after its own period was closed.
+    pub statement: Option<String>,
+}
+
+impl UsageRecord {
+    /// The record as a CloudEvent 1.0 in the JSON format. Its subject is the customer.
+    #[must_use]
+    pub fn to_cloud_event(&self) -> Value {
+        json!({
+            "specversion": "1.0",
+            "id": self.id,
+            "source": "tollgate",
+            "type": USAGE_EVENT_TYPE,
+            "subject": self.customer,
+            "time": self.time,
+            "datacontenttype": "application/json",
+            "data": {
+                "hour": self.hour,
+                "customer": self.customer,
+                "license": self.license,
+                "key": self.key,
+                "meter": self.meter,
+                "units": self.units,
+                "environment": self.environment,
+                "period": self.period,
+                "statement": self.statement,
+            },
+        })
+    }
+}
+
+/// One page of usage records, in the order in which they were sealed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UsageRecordPage {
+    /// The records. A page can be empty although more pages follow.
+    pub records: Vec<UsageRecord>,
+    /// The value of `after` for the next page, or null on the last page.
+    pub next: Option<String>,
+}
+
+/// A request to turn all usage that has been received into records now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SealUsage {
+    /// The reason, for the audit log. It can also be given in the `X-Tollgate-Reason` header.
+    #[serde(default)]
+    pub reason: Option<String>,
+}
+
+/// The result of sealing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UsageSealed {
+    /// The number of the newest entry of the archive.
+    pub newest: u64,
+    /// False if there was so much usage that the cluster is still sealing the rest.
+    pub complete: bool,
+}
+
+/// The live usage of a license over the last 35 days, by the time at which it was received.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UsageSeries {
+    /// The license's id.
+    pub license: String,
+    /// `day` or `hour`. Days are those of UTC, and hours are kept for at least two days.
+    pub step: String,
+    /// The start of the first step that is covered.
+    pub from_ms: u64,
+    /// The cluster's present time.
+    pub now_ms: u64,
+    /// One series for each meter that was used.
+    pub meters: Vec<MeterSeries>,
+}
+
+/// The usage of one meter over time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MeterSeries {
+    /// The meter.
+    pub meter: String,
+    /// The steps that have usage, oldest first.
+    pub points: Vec<UsagePoint>,
+}
+
+/// The usage within one day or hour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UsagePoint {
+    /// The start of the day or hour.
+    pub time_ms: u64,
+    /// The number of units.
+    pub units: u64,
+}
+
+/// What the ledger had counted for one license at one moment. All figures are of live usage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LicenseTotals {
+    /// The license's id.
+    pub license: String,
+    /// The number of the newest entry of the archive at that moment.
+    pub newest: u64,
+    /// `received` covers the usage that was received from this time on.
+    pub received_from_ms: u64,
+    /// The counts that `tollgate usage` shows, by meter.
+    pub received: Vec<MeterTotal>,
+    /// The usage on the statements that were still open, by period and meter.
+    pub open: Vec<MeterTotal>,
+    /// The usage that was in no record yet, by statement and meter.
+    pub unsealed: Vec<MeterTotal>,
+    /// The part of `unsealed` that was received from `received_from_ms` on, by meter.
+    pub unsealed_received: Vec<MeterTotal>,
+}
+
+/// A sum of units of one meter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MeterTotal {
+    /// The period of the statement, if the sum belongs to one.
+    pub statement: Option<String>,
+    /// The meter.
+    pub meter: String,
+    /// The number of units.
+    pub units: u64,
+}
+
+/// One page of totals, in the order of the licenses' ids.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LicenseTotalsPage {
+    /// The totals of each license.
+    pub totals: Vec<LicenseTotals>,
+    /// Records that were sealed before this time may have been deleted. It is 0 if none were.
+    pub records_from_ms: u64,
+    /// The value of `after` for the next page, or null on the last page.
+    pub next: Option<String>,
+}
