@@ -4,9 +4,12 @@
 //! uses them as a client. They are separate from the stored records, which are frozen. Doc comments
 //! in this crate become the descriptions in the document, so they are written for users.
 
-pub mod traffic;
-
 pub mod access;
+pub mod catalog;
+pub mod cluster;
+pub mod common;
 pub mod delivery;
+pub mod ledger;
 pub mod statements;
+pub mod traffic;
 pub mod usage;

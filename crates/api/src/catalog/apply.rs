@@ -1,0 +1,91 @@
+//! The request and the response of `POST /apply`.
+
+use super::{
+    AnonymousEntry, CustomerEntry, IdentityProviderEntry, KeyEntry, LicenseEntry, MeterEntry,
+    OauthClientEntry, PlanEntry, RouteEntry, SigningKeyEntry,
+};
+use crate::common::is_default;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+/// A catalog file to apply.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyRequest {
+    /// The file.
+    pub file: CatalogFile,
+    /// The reason for the audit log. It may be sent in `X-Tollgate-Reason` instead.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reason: Option<String>,
+}
+
+/// A catalog file as JSON. The other spellings of values that files allow are accepted too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct CatalogFile {
+    /// Meters.
+    #[serde(skip_serializing_if = "is_default")]
+    pub meter: Vec<MeterEntry>,
+    /// Routes, which replace all routes of the catalog.
+    #[serde(skip_serializing_if = "is_default")]
+    pub route: Option<Vec<RouteEntry>>,
+    /// Plans.
+    #[serde(skip_serializing_if = "is_default")]
+    pub plan: Vec<PlanEntry>,
+    /// Customers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub customer: Vec<CustomerEntry>,
+    /// Licenses.
+    #[serde(skip_serializing_if = "is_default")]
+    pub license: Vec<LicenseEntry>,
+    /// Keys.
+    #[serde(skip_serializing_if = "is_default")]
+    pub key: Vec<KeyEntry>,
+    /// Identity providers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub identity_provider: Vec<IdentityProviderEntry>,
+    /// OAuth clients.
+    #[serde(skip_serializing_if = "is_default")]
+    pub oauth_client: Vec<OauthClientEntry>,
+    /// Signing keys.
+    #[serde(skip_serializing_if = "is_default")]
+    pub signing_key: Vec<SigningKeyEntry>,
+    /// The caller of requests without a credential.
+    #[serde(skip_serializing_if = "is_default")]
+    pub anonymous: Option<AnonymousEntry>,
+}
+
+/// What a file changed, or would change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Applied {
+    /// The catalog's revision.
+    pub revision: String,
+    /// The number of records that changed.
+    pub changed: u32,
+    /// True after a dry run.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dry_run: bool,
+    /// After a dry run: the number of the file's records that would stay as they are.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unchanged: Option<usize>,
+    /// After a dry run: the records that would change.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub diff: Option<Vec<Difference>>,
+    /// After a dry run: what is valid but probably not intended.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub warnings: Vec<String>,
+}
+
+/// The change of one record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Difference {
+    /// `create`, `update` or `remove`.
+    pub action: String,
+    /// The record, such as `customer/acme`.
+    pub resource: String,
+    /// The record before the change, or null.
+    pub before: Option<Value>,
+    /// The record after the change, or null.
+    pub after: Option<Value>,
+}

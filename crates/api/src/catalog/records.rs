@@ -1,0 +1,396 @@
+//! Customers, licenses, plans, meters, routes and identity providers, as responses show them.
+
+use super::PlanEntry;
+use crate::common::{is_default, page};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use utoipa::{IntoParams, ToSchema};
+
+/// A customer, who pays for one or more licenses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Customer {
+    /// Its id.
+    pub id: String,
+    /// Its name for people.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// Your own data about it.
+    #[serde(default)]
+    pub metadata: BTreeMap<String, String>,
+    /// The calendar that its windows follow.
+    pub calendar: Calendar,
+    /// When the calendar last changed.
+    pub calendar_changed: CalendarChanges,
+    /// The windows that a change of plan prorated or reset.
+    pub switched: Vec<SwitchedWindow>,
+}
+
+/// The search of `GET /customers`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct CustomerSearch {
+    /// List only the customers whose id or name contains this text, in any letter case.
+    pub q: Option<String>,
+}
+
+/// The time zone and billing day that a customer or license states.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Calendar {
+    /// The time zone. Without one, a license follows its customer, and a customer uses UTC.
+    pub time_zone: Option<TimeZone>,
+    /// The day of the month on which billing periods begin.
+    pub billing_day: Option<u8>,
+}
+
+/// A time zone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TimeZone {
+    /// Its IANA name.
+    pub name: String,
+    /// The rule that gives its offsets from UTC.
+    pub rule: String,
+}
+
+/// When each part of a calendar last changed, in ms since 1970. It is 0 if it never did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CalendarChanges {
+    /// When the time zone changed.
+    pub time_zone: u64,
+    /// When the billing day changed.
+    pub billing_day: u64,
+}
+
+/// A window that a change of plan prorated or reset. Times are in ms since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SwitchedWindow {
+    /// The name of the limit.
+    pub name: String,
+    /// Whom the limit counts for.
+    pub per: String,
+    /// The kind of window.
+    pub window: String,
+    /// When the present count began.
+    pub start: u64,
+    /// When the window ends.
+    pub end: u64,
+    /// The end of the part that earlier plans pay for.
+    pub until: u64,
+    /// The units that earlier plans give.
+    pub units: u64,
+    /// The remainder from prorating those units.
+    pub rest: u64,
+    /// The counts that were begun under other plans.
+    pub counted: Vec<CountedPlan>,
+}
+
+/// A count that was begun under another plan. Times are in ms since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CountedPlan {
+    /// The plan.
+    pub plan: String,
+    /// When the count began.
+    pub start: u64,
+    /// The end of the part that earlier plans pay for.
+    pub until: u64,
+    /// The units that earlier plans give.
+    pub units: u64,
+    /// The remainder from prorating those units.
+    pub rest: u64,
+}
+
+/// A license, which puts a customer on a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct License {
+    /// Its id.
+    pub id: String,
+    /// The customer.
+    pub customer: String,
+    /// The plan.
+    pub plan: String,
+    /// The version of the plan that it is pinned to. Null follows the newest.
+    pub version: Option<u32>,
+    /// `active`, `trialing`, `past_due`, `suspended` or `cancelled`.
+    pub status: String,
+    /// Its own calendar, where that differs from the customer's.
+    pub calendar: Calendar,
+    /// When its calendar last changed.
+    pub calendar_changed: CalendarChanges,
+    /// When the customer's calendar had last changed, as of the license's last change.
+    pub customer_changed: CalendarChanges,
+    /// What its last change of plan did to open windows: `keep`, `prorate` or `reset`.
+    pub on_switch: String,
+    /// The plans that it was on before.
+    pub former_plans: Vec<FormerPlan>,
+    /// The windows that a change of plan prorated or reset.
+    pub switched: Vec<SwitchedWindow>,
+    /// Its expiry and overrides.
+    #[serde(default)]
+    pub terms: LicenseTerms,
+    /// When it became `past_due`.
+    #[serde(default)]
+    pub past_due_since_ms: Option<u64>,
+}
+
+/// A plan that a license has left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FormerPlan {
+    /// The plan's id, and the version that the license was pinned to.
+    pub plan: (String, Option<u32>),
+    /// When the license left it, in ms since 1970.
+    pub left_at: u64,
+}
+
+/// The further terms of a license. Fields that have their default are left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct LicenseTerms {
+    /// When it stops working, in ms since 1970.
+    #[serde(skip_serializing_if = "is_default")]
+    pub expires: Option<u64>,
+    /// How long it keeps working after it becomes `past_due`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub past_due_grace_ms: Option<u64>,
+    /// Its own amounts, by the name of the limit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub overrides: BTreeMap<String, Override>,
+}
+
+/// A license's own amount for one limit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Override {
+    /// The amount.
+    pub amount: Amount,
+    /// When the plan's amount applies again, in ms since 1970.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub until: Option<u64>,
+}
+
+/// The amount of an override.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Amount {
+    /// The units of a quota.
+    Quota(u64),
+    /// A rate limit.
+    Rate(RateLimit),
+    /// The permits of a concurrency limit.
+    Permits(u64),
+}
+
+/// A rate and its burst.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RateLimit {
+    /// Units per hour.
+    pub rate: u64,
+    /// The units that may come at once after a pause.
+    pub burst: u64,
+}
+
+/// One version of a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Plan {
+    /// Its id.
+    pub id: String,
+    /// The version, from 1.
+    pub version: u32,
+    /// Its limits.
+    pub limits: Vec<Limit>,
+    /// Its scopes, features and seats.
+    #[serde(default)]
+    pub terms: PlanTerms,
+    /// The same plan with the fields of a request, ready to be edited. Listings leave it out.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub definition: Option<PlanEntry>,
+}
+
+/// A limit of a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Limit {
+    /// Its name.
+    pub name: String,
+    /// The meter that it counts.
+    pub meter: String,
+    /// Whom it counts for: `customer`, `license`, `key`, `user`, `ip` or `attribute`.
+    pub per: String,
+    /// What it allows.
+    pub allowance: Allowance,
+    /// What edges do while no node answers: `deny`, `emergency` or `allow`.
+    pub on_unavailable: String,
+}
+
+/// What a limit allows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Allowance {
+    /// A number of units in each window.
+    Quota(Quota),
+    /// A rate.
+    Rate(RateLimit),
+    /// A number of concurrent requests.
+    Permits(u64),
+}
+
+/// A number of units in each window.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Quota {
+    /// The units.
+    pub units: u64,
+    /// The window, such as `day` or `billing_period`.
+    pub window: String,
+    /// What happens when the units are used up: `reject`, `bill`, `grace` or `throttle`.
+    pub overage: String,
+}
+
+/// The further terms of a plan. Fields that have their default are left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct PlanTerms {
+    /// The scopes that its keys have.
+    #[serde(skip_serializing_if = "is_default")]
+    pub scopes: Vec<String>,
+    /// Its features, by name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub features: BTreeMap<String, Feature>,
+    /// The seats of each license.
+    #[serde(skip_serializing_if = "is_default")]
+    pub seats: Option<SeatTerms>,
+    /// The further terms of its limits, by name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub limits: BTreeMap<String, LimitTerms>,
+}
+
+/// The value of a feature.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(untagged)]
+pub enum Feature {
+    /// On or off.
+    Flag(bool),
+    /// A number.
+    Number(u64),
+    /// A string.
+    Text(String),
+}
+
+/// How many users a license may have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SeatTerms {
+    /// The number of seats.
+    pub count: u32,
+    /// The time without use after which a seat is freed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub idle_ms: Option<u64>,
+}
+
+/// The further terms of a limit. Fields that have their default are left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct LimitTerms {
+    /// The routes that it applies to.
+    #[serde(skip_serializing_if = "is_default")]
+    pub routes: Vec<String>,
+    /// The attribute that it counts by.
+    #[serde(skip_serializing_if = "is_default")]
+    pub attribute: Option<String>,
+    /// The most units beyond the quota. 2^62 means that there is no cap.
+    #[serde(skip_serializing_if = "is_default")]
+    pub overage_cap: Option<u64>,
+    /// The quota whose overage this rate throttles.
+    #[serde(skip_serializing_if = "is_default")]
+    pub throttles: Option<String>,
+    /// True if the limit only counts what it would refuse.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shadow: bool,
+    /// `refund` if the units that a crash lost are given back.
+    #[serde(skip_serializing_if = "is_default")]
+    pub after_crash: Option<String>,
+}
+
+/// Something that is counted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Meter {
+    /// Its id.
+    pub id: String,
+    /// What one unit is called.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unit: Option<String>,
+}
+
+/// A route of the guarded API. Fields that have their default are left out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Route {
+    /// Its id.
+    pub id: String,
+    /// The methods and the path.
+    #[serde(rename = "match")]
+    pub pattern: String,
+    /// True if requests need no credential.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub public: bool,
+    /// The scopes that a caller needs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scopes: Vec<String>,
+    /// The feature that the plan must have.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub feature: Option<String>,
+    /// What a request costs, by meter.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cost: BTreeMap<String, u64>,
+    /// The units that are held while a request runs, by meter.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reserve: BTreeMap<String, u64>,
+    /// Where the real usage is read afterwards, by meter.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub measure: BTreeMap<String, String>,
+    /// `success` if only successful requests are charged.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub charge_on: Option<String>,
+}
+
+/// An OAuth authorization server whose access tokens are accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IdentityProvider {
+    /// Its id.
+    pub id: String,
+    /// The `iss` claim of its tokens.
+    pub issuer: String,
+    /// The accepted values of `aud`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub audience: Vec<String>,
+    /// Where its signing keys are.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub jwks_url: Option<String>,
+    /// The claim that holds the client's id.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub client_claim: Option<String>,
+    /// Where opaque tokens are introspected.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub introspection_url: Option<String>,
+    /// The algorithms that its tokens may be signed with.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub algorithms: Vec<String>,
+}
+
+page! {
+    /// A page of customers.
+    CustomerPage { customers: Customer }
+}
+page! {
+    /// A page of licenses.
+    LicensePage { licenses: License }
+}
+page! {
+    /// A page of plan versions.
+    PlanPage { plans: Plan }
+}
+page! {
+    /// A page of meters.
+    MeterPage { meters: Meter }
+}
+page! {
+    /// A page of routes.
+    RoutePage { routes: Route }
+}
+page! {
+    /// A page of identity providers.
+    IdentityProviderPage { identity_providers: IdentityProvider }
+}
