@@ -7,6 +7,40 @@ use utoipa::ToSchema;
 /// Every admin token starts with this, so that secret scanners can recognize one.
 pub const TOKEN_PREFIX: &str = "tgadmin_";
 
+/// The parts of an admin token, which reads `tgadmin_CLUSTER_ID_SECRET`.
+#[derive(Clone, Copy)]
+pub struct TokenParts<'a> {
+    /// The cluster's name, which tells a client what certificate to expect from a node.
+    pub cluster: &'a str,
+    /// The public id, in 12 hexadecimal digits.
+    pub id: &'a str,
+    /// The secret, in 64 hexadecimal digits.
+    pub secret: &'a str,
+}
+
+impl<'a> TokenParts<'a> {
+    /// Splits a token. Returns `None` if the string does not have the form of one.
+    #[must_use]
+    pub fn parse(token: &'a str) -> Option<Self> {
+        let (cluster, rest) = token.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
+        let (id, secret) = rest.split_once('_')?;
+        let is_hex = |text: &str, digits| {
+            text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+        };
+        (is_hex(id, 12) && is_hex(secret, 64)).then_some(Self {
+            cluster,
+            id,
+            secret,
+        })
+    }
+
+    /// The whole token.
+    #[must_use]
+    pub fn compose(&self) -> String {
+        format!("{TOKEN_PREFIX}{}_{}_{}", self.cluster, self.id, self.secret)
+    }
+}
+
 /// The caller, as the cluster sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Me {

@@ -25,6 +25,19 @@ struct Contents {
 }
 
 impl Problem {
+    /// Ends a request early with 202, because its work will be done later. This is no error, so the
+    /// body is plain JSON with only the members that [`Self::with`] adds.
+    #[must_use]
+    pub fn accepted() -> Self {
+        Self::new(StatusCode::ACCEPTED, "about:blank", "Accepted", "")
+    }
+
+    /// True if this was made by [`Self::accepted`].
+    #[must_use]
+    pub fn is_accepted(&self) -> bool {
+        self.0.status == StatusCode::ACCEPTED.as_u16()
+    }
+
     /// Creates a problem. `kind` becomes the `type` member, such as `/problems/not-found`. Programs
     /// match on it, so it must not change. `title` and `detail` are for people.
     pub fn new(
@@ -65,15 +78,17 @@ impl Problem {
     #[must_use]
     pub fn into_http(self) -> http::Response<String> {
         // The document holds only JSON values, so serializing it cannot fail.
-        let mut response = http::Response::new(serde_json::to_string(&self.0).unwrap_or_default());
+        let (body, content_type) = if self.is_accepted() {
+            (serde_json::to_string(&self.0.members), "application/json")
+        } else {
+            (serde_json::to_string(&self.0), "application/problem+json")
+        };
+        let mut response = http::Response::new(body.unwrap_or_default());
         *response.status_mut() =
             StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::BAD_REQUEST);
         let headers = response.headers_mut();
         *headers = self.0.headers;
-        headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("application/problem+json"),
-        );
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response
     }

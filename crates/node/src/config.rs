@@ -45,6 +45,9 @@ pub struct ServerConfig {
     pub tls: TlsSection,
     /// The secret under which key secrets are stored.
     pub pepper: PepperSection,
+    /// Options of the admin listener.
+    #[serde(default)]
+    pub admin: AdminSection,
     /// Timing of Raft; the defaults suit one data centre.
     #[serde(default)]
     pub raft: RaftSection,
@@ -59,12 +62,21 @@ pub struct ServerConfig {
 pub struct Listen {
     /// QUIC for nodes and edges (UDP).
     pub quic: SocketAddr,
-    /// HTTPS for administration (TCP); asks for an administrator's certificate.
+    /// HTTPS for administration (TCP); asks for a client certificate or a token.
     pub admin: SocketAddr,
     /// Plain HTTP for `/metrics`, `/livez` and `/readyz` (TCP). There is no such listener if this
     /// is absent. It reveals nothing about customers but needs no certificate, so keep the address
     /// private.
     pub metrics: Option<SocketAddr>,
+}
+
+/// The `[admin]` section.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct AdminSection {
+    /// Lets the admin port also speak plain HTTP to peers on loopback, which then need a token. It
+    /// is meant for a browser, an SSH tunnel or a TLS proxy on the same machine.
+    pub plain_http_on_loopback: bool,
 }
 
 /// One member of the cluster.

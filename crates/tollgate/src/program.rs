@@ -82,7 +82,7 @@ fn parse(words: Vec<OsString>) -> Cli {
     }
     let color = asked.and_then(|value| ColorChoice::from_str(&value, false).ok());
     let command = Cli::command().color(color.unwrap_or_default());
-    let is_about_keys = words.iter().any(|word| word == "key");
+    let is_about_keys = words.iter().any(|word| word == "key" || word == "token");
     let matches = command.try_get_matches_from(words);
     let read = matches.and_then(|matches| Cli::from_arg_matches(&matches));
     read.unwrap_or_else(|mut error| {
@@ -135,6 +135,7 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
         Command::Credit { command } => on_runtime(commands::credit::run(cli.output, command)),
         Command::Events(args) => on_runtime(commands::events::run(cli.output, args)),
         Command::WriteOff(args) => on_runtime(commands::write_off::run(cli.output, args)),
+        Command::Token { command } => on_runtime(commands::access::token::run(cli.output, command)),
         Command::Audit { command } => on_runtime(commands::audit::run(cli.output, command)),
         Command::Completions { shell } => completions(*shell),
         Command::Status(args) => on_runtime(commands::inspect::status(cli.output, args)),

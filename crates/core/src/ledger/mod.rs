@@ -163,6 +163,7 @@ pub const ALARMS_MAX: usize = 1024;
 #[derive(Clone, Debug)]
 pub struct Ledger {
     pub(crate) meta: Meta,
+    access: admin::access::AccessTable,
     pub(crate) nodes: Table<NodeId, NodeEntry>,
     /// Some of `nodes`.
     pub(crate) drained: Table<NodeId, ()>,
@@ -210,6 +211,7 @@ impl Ledger {
         }
         Self {
             meta: Meta::new(incarnation),
+            access: admin::access::table(),
             nodes: Table::new(records::KIND_NODE),
             drained: Table::new(records::KIND_DRAINED),
             slots,
@@ -447,6 +449,7 @@ impl Ledger {
     pub fn digest(&self) -> u128 {
         [
             self.meta.digest(),
+            self.access.digest(),
             self.nodes.digest(),
             self.drained.digest(),
             self.slots.digest(),

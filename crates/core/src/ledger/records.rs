@@ -7,6 +7,7 @@
 use super::Ledger;
 use super::absence::Absence;
 use super::accounts::Row;
+use super::admin::access::{AccessKey, AccessRecord};
 use super::cluster_id::ClusterIdEntry;
 use super::credits::Credit;
 use super::events::Event;
@@ -175,6 +176,8 @@ pub enum RecordKey {
     ManyNetworks(Name),
     /// The lost units of a quota account.
     Lost(AccountId),
+    /// A record of tokens or approvals.
+    Access(AccessKey),
 }
 
 /// A record.
@@ -218,6 +221,8 @@ pub enum Record {
     ManyNetworks(Tagged<LastSeen>),
     /// See [`RecordKey::Lost`].
     Lost(Tagged<Lost>),
+    /// See [`RecordKey::Access`].
+    Access(AccessRecord),
 }
 
 /// Why records make no ledger.
@@ -246,6 +251,7 @@ impl Ledger {
     /// Keys of the records that changed since the last call.
     pub fn take_dirty(&mut self) -> Vec<RecordKey> {
         let mut keys = vec![RecordKey::Meta];
+        keys.extend(self.access.take_dirty().into_iter().map(RecordKey::Access));
         keys.extend(self.nodes.take_dirty().into_iter().map(RecordKey::Node));
         keys.extend(self.slots.take_dirty().into_iter().map(RecordKey::Slot));
         keys.extend(
@@ -300,6 +306,7 @@ impl Ledger {
     pub fn record(&self, key: &RecordKey) -> Option<Record> {
         match key {
             RecordKey::Meta => Some(Record::Meta(self.meta.clone())),
+            RecordKey::Access(key) => self.access.get(key).cloned().map(Record::Access),
             RecordKey::Node(id) => self.nodes.get(id).copied().map(Record::Node),
             RecordKey::Slot(slot) => self.slots.get(slot).copied().map(Record::Slot),
             RecordKey::Session(id) => self.sessions.get(*id).cloned().map(Record::Session),
@@ -418,6 +425,11 @@ impl Ledger {
             )
         }))
         .chain(
+            self.access
+                .iter()
+                .map(|(k, v)| (RecordKey::Access(k.clone()), Record::Access(v.clone()))),
+        )
+        .chain(
             self.lost
                 .iter()
                 .map(|(k, v)| (RecordKey::Lost(k.clone()), Record::Lost(v.clone()))),
@@ -447,6 +459,7 @@ impl Ledger {
                     }
                     meta = Some(found);
                 }
+                (RecordKey::Access(key), Record::Access(v)) => ledger.access.put(key, v),
                 (RecordKey::Node(id), Record::Node(v)) => ledger.nodes.put(id, v),
                 (RecordKey::Slot(slot), Record::Slot(v)) => ledger.slots.put(slot, v),
                 (RecordKey::Session(id), Record::Session(v)) => ledger.sessions.put(id, v),

@@ -18,11 +18,12 @@ use crate::model::account::{AccountId, Environment, Name};
 use crate::model::calendar::StatedCalendar;
 use crate::model::catalog::{LicenseStatus, Limit, OnSwitch, SecretMac};
 use crate::model::problem::Problem;
+use crate::protocol::access::{AccessChange, AccessReply};
 use crate::protocol::credentials::KeyChange;
 use crate::protocol::credit::NewCredit;
 use crate::protocol::item::{RestrictedKey, TaggedItem, is_status_of_version_1};
 use crate::protocol::seats::SeatId;
-use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_FIRST};
+use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_FIRST};
 use serde::{Deserialize, Serialize};
 use std::hash::Hash;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub const PARTS_MAX: u32 = 1024;
 /// A change asked by an administrator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AdminCommand {
-    /// Who asks: the name in the certificate.
+    /// Who asks: the name in the certificate, or `token:NAME:ID`.
     pub principal: Name,
     /// Chosen by the sender: the same key gets the same answer.
     pub idempotency_key: Option<Name>,
@@ -163,6 +164,8 @@ pub enum Change {
     ReleaseSeat(Tagged<SeatId>),
     /// Imports, suspends or resumes keys, or creates a signing secret.
     Keys(Box<Tagged<KeyChange>>),
+    /// Changes a token, the approval policy or a change request.
+    Access(Box<Tagged<AccessChange>>),
 }
 
 impl From<KeyChange> for Change {
@@ -178,6 +181,7 @@ impl Change {
     pub fn cluster_version_needed(&self) -> (u32, String) {
         let items = match self {
             Self::Apply { items } | Self::Stage { items, .. } => &items[..],
+            Self::Access(_) => return (CLUSTER_VERSION_3, "tokens and approvals".to_owned()),
             Self::AddCredit(_) => return (CLUSTER_VERSION_2, "credit".to_owned()),
             Self::SetLicenseStatus { status, .. } if !is_status_of_version_1(*status) => {
                 return (CLUSTER_VERSION_2, "status".to_owned());
@@ -410,6 +414,8 @@ pub enum AdminReply {
         /// When it expires.
         expires: Option<LedgerTime>,
     },
+    /// A reply that concerns tokens or approvals. Any change can get one.
+    Access(Tagged<AccessReply>),
 }
 
 impl AdminCommand {
@@ -441,6 +447,12 @@ impl AdminCommand {
                     ("create shared", &key.license, key.environment, terms).hash(&mut hasher);
                 }
                 _ => ("keys", change).hash(&mut hasher),
+            },
+            Change::Access(change) => match &change.0 {
+                AccessChange::CreateToken(new) => {
+                    ("create token", &new.name, new.role, new.lifetime_ms).hash(&mut hasher);
+                }
+                _ => ("access", change).hash(&mut hasher),
             },
             Change::RotateKey {
                 key,

@@ -2,6 +2,7 @@
 //!
 //! Their encoding is positional, so never reorder fields or variants. Add new variants at the end.
 
+pub mod access;
 pub mod admin;
 pub mod audit;
 pub(crate) mod calendars;

@@ -38,6 +38,7 @@ use tollgate_core::hex;
 use tollgate_core::identity::SignatureAlgorithm;
 use tollgate_core::ids::{Revision, Slot};
 use tollgate_core::key_details::SHARED_SECRET_PREFIX;
+use tollgate_core::protocol::access::AccessReply;
 use tollgate_core::tagged::{Tagged, is_default};
 use tollgate_core::version::CLUSTER_VERSION_2;
 
@@ -159,12 +160,44 @@ pub(super) fn pepper(state: &AdminState) -> Result<&Pepper, Problem> {
     Ok(&state.pepper)
 }
 
-/// Proposes a command until the ledger replies. If any attempt had an unknown outcome, the command
-/// may have been applied, so the caller is told that however the later attempts fail.
+/// Makes a change. If it needs approval, the request ends early with the 202 that says so.
 pub(super) async fn submit(
     state: &AdminState,
     command: AdminCommand,
 ) -> Result<AdminReply, Problem> {
+    match propose(state, command).await? {
+        AdminReply::Access(Tagged(pending @ AccessReply::Pending { .. })) => {
+            Err(super::access::response_to(pending))
+        }
+        reply => Ok(reply),
+    }
+}
+
+/// Like [`submit`], for a change that carries a newly generated secret. The 202 shows the secret as
+/// `credential`, because it cannot be shown when the change is approved.
+pub(super) async fn submit_with_secret(
+    state: &AdminState,
+    command: AdminCommand,
+    secret: &str,
+) -> Result<AdminReply, Problem> {
+    let sent = command.change.fingerprint();
+    match propose(state, command).await? {
+        AdminReply::Access(Tagged(pending @ AccessReply::Pending { fingerprint, .. })) => {
+            let response = super::access::response_to(pending);
+            // A retry gets the change request of the first attempt, which has another secret.
+            Err(if fingerprint == sent {
+                response.with("credential", secret)
+            } else {
+                response
+            })
+        }
+        reply => Ok(reply),
+    }
+}
+
+/// Proposes a command until the ledger replies. If any attempt had an unknown outcome, the command
+/// may have been applied, so the caller is told that however the later attempts fail.
+async fn propose(state: &AdminState, command: AdminCommand) -> Result<AdminReply, Problem> {
     version::require(state, &command.change).await?;
     let command = Command::Admin(Box::new(command));
     let until = clock::mono().plus_ms(CHANGE_DEADLINE_MS);
@@ -231,6 +264,7 @@ pub(super) fn judged(reply: AdminReply) -> Result<(Revision, u32), Problem> {
         AdminReply::Conflict { expected, current } => Err(problem::conflict(expected, current)),
         AdminReply::Invalid(problems) => Err(problem::invalid(&problems)),
         AdminReply::NotFound(what) => Err(problem::not_found(what)),
+        AdminReply::Access(reply) => Err(super::access::response_to(reply.0)),
         AdminReply::IdempotencyMismatch => Err(problem::idempotency()),
         AdminReply::Malformed(why) => Err(problem::malformed(why.to_string())),
         AdminReply::Held { out, stranded } => Err(problem::counted_again(out, stranded)),
@@ -522,7 +556,7 @@ pub(super) async fn create_key(
                     .key(composed.key.as_str())
                     .is_some()
         };
-        match submit(&state, about.command(change)).await? {
+        match submit_with_secret(&state, about.command(change), &composed.text).await? {
             AdminReply::KeyCreated { revision, key } => {
                 // A retry gets the key of the first request, but not its secret, which is not
                 // stored.
@@ -596,7 +630,7 @@ pub(super) async fn rotate_key(
         mac: drawn.clone(),
         overlap_ms,
     };
-    match submit(&state, about.command(change)).await? {
+    match submit_with_secret(&state, about.command(change), &composed.text).await? {
         AdminReply::KeyRotated { revision, mac } => {
             // A retry does not get the first request's secret, which is not stored.
             let credential = (mac == drawn).then_some(composed.text);

@@ -1,5 +1,5 @@
 //! The admin API: `/admin/v1`, `/metrics`, `/livez` and `/readyz` over HTTPS. The role in the
-//! client's certificate decides what it may do (see [`roles`]).
+//! client's certificate or token decides what it may do (see [`access`] and [`roles`]).
 //!
 //! Every node serves the API. It answers reads from its own replica and sends changes through the
 //! leader. A change must give a reason, and takes effect completely or not at all. It may name the
@@ -9,8 +9,10 @@
 //! [`serve_metrics`] serves only the endpoints that reveal nothing about customers, so it needs no
 //! certificate.
 
+mod access;
 mod billing;
 mod changes;
+mod connection;
 mod credentials;
 mod listings;
 mod lost;
@@ -40,21 +42,18 @@ use axum::http::{HeaderName, HeaderValue, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use connection::Connections;
 use problem::Problem;
-use roles::Caller;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_rustls::TlsAcceptor;
 use tollgate_core::account::Name;
 use tollgate_core::ids::{NodeId, Revision};
 use tollgate_http::{Accepted, Limits, Listener, Protocol};
-use tollgate_wire::identity::PeerIdentity;
 use tollgate_wire::quic::Endpoint;
 use tollgate_wire::tls::Tls;
 
@@ -64,7 +63,11 @@ use tollgate_wire::tls::Tls;
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum number of open connections on one listener. Further ones wait in the backlog.
 pub const CONNECTIONS_MAX: usize = 256;
-/// How many connections with the same certificate are served at once.
+/// How many open connections may have neither a certificate nor a token yet. Further ones are closed.
+pub const ANONYMOUS_CONNECTIONS_MAX: usize = 128;
+/// How long such a connection stays open.
+pub const ANONYMOUS_LIFE: Duration = HEAD_DEADLINE.saturating_add(REQUEST_DEADLINE);
+/// How many connections with the same certificate or token are served at once.
 pub const CONNECTIONS_PER_PEER_MAX: usize = 16;
 /// How many more connections with that certificate may wait, each for up to [`HEAD_DEADLINE`].
 /// Further ones are closed, so that one client cannot occupy the whole listener.
@@ -106,6 +109,9 @@ pub const REVISION_HEADER: HeaderName = HeaderName::from_static("x-tollgate-revi
 /// The parts of a node that the admin API and the startup code work with.
 pub struct AdminState {
     pub(crate) cluster: Name,
+    /// Whether the admin listener also speaks plain HTTP to loopback peers.
+    pub(crate) plain_http_on_loopback: bool,
+    pub(crate) recording: Arc<access::Recording>,
     pub(crate) node: NodeId,
     pub(crate) ledger: SharedLedger,
     pub(crate) consensus: Arc<dyn Consensus>,
@@ -174,7 +180,7 @@ impl AdminListener {
 
 /// Serves the admin API over TLS until the node stops.
 pub async fn serve(listener: AdminListener, tls: Tls, state: Arc<AdminState>, fatal: Fatal) {
-    let acceptor = TlsAcceptor::from(tls.server_config(&["h2", "http/1.1"]));
+    let plain_http_on_loopback = state.plain_http_on_loopback;
     let (api, _document) = routes::all().split_for_parts();
     let router = api
         .merge(open_routes())
@@ -184,55 +190,14 @@ pub async fn serve(listener: AdminListener, tls: Tls, state: Arc<AdminState>, fa
             state.ledger.clone(),
             with_revision,
         ))
+        .layer(middleware::from_fn_with_state(
+            state.clone(),
+            access::authenticate,
+        ))
+        // Routes that are merged below this line need no authentication.
         .with_state(state);
-    let places = Arc::new(Places::default());
-    let handle = move |Accepted { socket, .. }| {
-        let (acceptor, router) = (acceptor.clone(), router.clone());
-        let (tls, places) = (tls.clone(), places.clone());
-        async move {
-            let stream =
-                match tokio::time::timeout(HANDSHAKE_DEADLINE, acceptor.accept(socket)).await {
-                    Ok(Ok(stream)) => stream,
-                    Ok(Err(error)) => {
-                        tracing::info!(%error, "the TLS handshake of an admin connection failed");
-                        return;
-                    }
-                    Err(_) => return,
-                };
-            let chain = stream.get_ref().1.peer_certificates();
-            let chain = chain.unwrap_or_default().to_vec();
-            let peer = match chain.first().map(PeerIdentity::from_certificate) {
-                Some(Ok(peer)) => peer,
-                // This cannot happen, because TLS has verified a certificate of this cluster.
-                other => {
-                    tracing::warn!(
-                        ?other,
-                        "closing an admin connection whose certificate has no Tollgate identity"
-                    );
-                    return;
-                }
-            };
-            let turn = places.turn(&peer);
-            let Ok(Some(_turn)) = tokio::time::timeout(HEAD_DEADLINE, turn).await else {
-                tracing::warn!(
-                    %peer,
-                    "closing an admin connection: its certificate already has \
-                     {CONNECTIONS_PER_PEER_MAX} connections"
-                );
-                return;
-            };
-            let router = router.layer(axum::Extension(Caller(peer.clone())));
-            tokio::select! {
-                () = speak(stream, router) => {}
-                error = tls.disbelieved(&chain) => {
-                    tracing::info!(
-                        %peer, %error,
-                        "closing a connection whose certificate is no longer trusted"
-                    );
-                }
-            }
-        }
-    };
+    let connections = Arc::new(Connections::new(tls, router, plain_http_on_loopback));
+    let handle = move |accepted| connections.clone().serve(accepted);
     listener.listener.run(handle, fatal.stopping()).await;
 }
 
@@ -248,31 +213,6 @@ fn open_routes() -> Router<Arc<AdminState>> {
         .route("/metrics", get(metrics::metrics))
         .route("/livez", get(status::livez))
         .route("/readyz", get(status::readyz))
-}
-
-/// Limits the connections of each client certificate.
-#[derive(Default)]
-struct Places(Mutex<HashMap<PeerIdentity, Arc<Semaphore>>>);
-
-impl Places {
-    /// Waits until another connection of `peer` may be served, and returns a permit to hold while
-    /// it is. Returns `None` if too many of its connections are already waiting.
-    async fn turn(&self, peer: &PeerIdentity) -> Option<OwnedSemaphorePermit> {
-        let place = {
-            let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            places.retain(|_, place| Arc::strong_count(place) > 1);
-            let place = places.entry(peer.clone());
-            place
-                .or_insert_with(|| Arc::new(Semaphore::new(CONNECTIONS_PER_PEER_MAX)))
-                .clone()
-        };
-        // Each connection holds one reference, and the map holds one more.
-        let room = CONNECTIONS_PER_PEER_MAX + WAITING_PER_PEER_MAX;
-        if Arc::strong_count(&place) > room + 1 {
-            return None;
-        }
-        place.acquire_owned().await.ok()
-    }
 }
 
 /// Serves HTTP on one connection for at most [`CONNECTION_AGE_MAX`].
@@ -501,26 +441,5 @@ mod tests {
         far.write_all(REQUEST).await.unwrap();
         let ended = tokio::time::timeout(2 * CONNECTION_LIFE, spoken).await;
         ended.expect("its time is over").unwrap();
-    }
-
-    #[tokio::test]
-    async fn one_certificate_takes_so_many_places_and_leaves_others_theirs() {
-        let places = Places::default();
-        let peer = |name| PeerIdentity::new("c", tollgate_wire::identity::Role::Viewer, name);
-        let (ann, bob) = (peer("ann").unwrap(), peer("bob").unwrap());
-        let mut served = Vec::new();
-        for _ in 0..CONNECTIONS_PER_PEER_MAX {
-            served.push(places.turn(&ann).await.unwrap());
-        }
-        let mut waiting: Vec<_> = (0..WAITING_PER_PEER_MAX)
-            .map(|_| Box::pin(places.turn(&ann)))
-            .collect();
-        for turn in &mut waiting {
-            assert!(futures::poll!(turn).is_pending());
-        }
-        assert!(places.turn(&ann).await.is_none(), "too many wait");
-        assert!(places.turn(&bob).await.is_some());
-        served.pop();
-        assert!(waiting.remove(0).await.is_some());
     }
 }

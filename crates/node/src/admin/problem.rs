@@ -186,7 +186,7 @@ pub(super) fn too_large(limit: usize) -> Problem {
     )
 }
 
-/// The role in the client's certificate does not allow this request.
+/// The caller's role does not allow this request.
 pub(super) fn forbidden(peer: &PeerIdentity, needed: &[Role]) -> Problem {
     let names: Vec<&str> = needed.iter().map(|role| role.as_str()).collect();
     let detail = format!(

@@ -1,13 +1,14 @@
-//! Authorizes admin requests by comparing the role in the client's certificate with the route.
+//! Authorizes admin requests by comparing the caller's role with the route.
 //!
-//! Only the certificate counts, and nothing in a request can grant more. A 403 names the client's
-//! role and the roles that would be accepted. Roles are defined in [`tollgate_wire::identity`].
+//! The role comes from the client's certificate or token. A 403 names the caller's role and the
+//! roles that would be accepted. Roles are defined in [`tollgate_wire::identity`].
 
 use super::problem;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tollgate_core::account::Name;
+use tollgate_core::protocol::access::AdminRole;
 use tollgate_wire::identity::{PeerIdentity, Role};
 
 /// Every administrative role may read everything.
@@ -21,7 +22,8 @@ pub(super) const CATALOG: &[Role] = &[Role::Admin];
 /// Nodes join and leave the cluster.
 pub(super) const NODES: &[Role] = &[Role::Admin];
 
-/// The identity in the client's certificate, which is attached to every request of its connection.
+/// The authenticated sender of a request. For a token, the identity has the token's role and its
+/// principal as the name.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller(pub(super) PeerIdentity);
 
@@ -30,9 +32,24 @@ impl Caller {
     pub(super) fn name(&self) -> &Name {
         self.0.name()
     }
+
+    /// The caller's role as the ledger knows it. Fails for nodes and edges.
+    pub(super) fn admin_role(&self) -> Result<AdminRole, problem::Problem> {
+        AdminRole::named(self.0.role().as_str()).ok_or_else(|| problem::forbidden(&self.0, READING))
+    }
 }
 
-/// Lets only certificates of some roles pass.
+/// The certificate role that has the same rights as a token's role.
+pub(super) fn of_token(role: AdminRole) -> Role {
+    match role {
+        AdminRole::Admin => Role::Admin,
+        AdminRole::Operator => Role::Operator,
+        AdminRole::Billing => Role::Billing,
+        AdminRole::Viewer => Role::Viewer,
+    }
+}
+
+/// Lets only callers of some roles pass.
 pub(super) async fn only(
     State(roles): State<&'static [Role]>,
     request: Request,

@@ -34,6 +34,7 @@ pub(super) fn all() -> Routes {
         .route("/admin/v1/audit", get(listings::audit))
         .route("/admin/v1/status", get(status::status))
         .route_layer(only(roles::READING))
+        .merge(super::access::routes())
         .merge(
             Routes::new()
                 .route("/admin/v1/keys", post(changes::create_key))

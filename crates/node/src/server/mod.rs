@@ -257,6 +257,8 @@ impl Server {
             let (serve, serving) = watch::channel(None);
             let state = Arc::new(admin::AdminState {
                 cluster,
+                plain_http_on_loopback: config.admin.plain_http_on_loopback,
+                recording: Arc::default(),
                 node,
                 ledger,
                 proposer: Proposer::new(consensus.clone()),

@@ -1,4 +1,4 @@
-//! An HTTPS client for the admin API, which authenticates with a client certificate.
+//! An HTTPS client for the admin API, which authenticates with a client certificate or a token.
 //!
 //! The client tries the nodes' addresses in order until one responds, and turns error responses
 //! into a [`Failure`] with the matching exit code. A change carries the same idempotency key to
@@ -7,6 +7,7 @@
 //! A read is retried while a node reports that it is temporarily unavailable. A change is sent to
 //! each address only once. The caller decides whether to retry it with the same key.
 
+use super::identity::Identity;
 use crate::cli::args::{self, Admin};
 use crate::cli::host::HostPort;
 use crate::cli::output::{Exit, Failure};
@@ -19,12 +20,12 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::error::Error;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tollgate_wire::identity::{Role, any_node_server_name};
-use tollgate_wire::tls::{Tls, TlsFiles};
 
 /// The largest response body that is read, in bytes.
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -67,11 +68,11 @@ impl Default for Patience {
     }
 }
 
-/// A client of a cluster's admin API, with one client certificate.
+/// A client of a cluster's admin API, with one client certificate or token.
 #[derive(Debug, Clone)]
 pub struct AdminClient {
     addrs: Vec<SocketAddr>,
-    tls: Tls,
+    identity: Identity,
     patience: Patience,
 }
 
@@ -133,21 +134,21 @@ impl AdminClient {
     /// # Errors
     /// Fails with the name of the certificate or key file that cannot be loaded.
     pub fn new(args: &Admin) -> Result<Self, Failure> {
-        Self::with_role(args, Role::Admin)
-    }
-
-    fn with_role(args: &Admin, role: Role) -> Result<Self, Failure> {
-        let file = |name: String| args.tls_dir.join(name);
-        let files = TlsFiles {
-            ca: file(tollgate_wire::certs::CA_CERTIFICATE.to_owned()),
-            certificate: file(format!("{role}-{}.pem", args.admin)),
-            key: file(format!("{role}-{}.key", args.admin)),
-        };
-        let tls = Tls::load(files, role).map_err(Failure::usage)?;
         Ok(Self {
             addrs: args.addr.clone(),
-            tls,
+            identity: Identity::certificate(&args.tls_dir, Role::Admin, &args.admin)?,
             patience: Patience::default(),
+        })
+    }
+
+    /// Returns a client for the same addresses that authenticates with a token.
+    ///
+    /// # Errors
+    /// Fails if the string is no token, or `tls_dir` has no CA certificate.
+    pub fn with_token(&self, tls_dir: &Path, token: &str) -> Result<Self, Failure> {
+        Ok(Self {
+            identity: Identity::token(tls_dir, token, "the string")?,
+            ..self.clone()
         })
     }
 
@@ -168,12 +169,11 @@ impl AdminClient {
         for host in &args.addr {
             addr.extend(host.resolve().await?);
         }
-        let admin = Admin {
-            addr,
-            tls_dir: tls_dir.clone(),
-            admin: args.admin.clone(),
-        };
-        Self::with_role(&admin, args.role)
+        Ok(Self {
+            addrs: addr,
+            identity: Identity::from_args(&args, tls_dir)?,
+            patience: Patience::default(),
+        })
     }
 
     /// Returns the client with different timeouts.
@@ -396,12 +396,12 @@ impl AdminClient {
                 return Tried::NotReached(format!("no connection within {:?}", patience.connect));
             }
         };
-        let cluster = self.tls.identity().cluster().as_str();
+        let cluster = &self.identity.cluster;
         let name = match ServerName::try_from(any_node_server_name(cluster)) {
             Ok(name) => name,
             Err(e) => return Tried::NotTrusted(e.to_string()),
         };
-        let connector = TlsConnector::from(self.tls.client_config(&["http/1.1"]));
+        let connector = TlsConnector::from(self.identity.tls.clone());
         let limit = patience.handshake.min(left);
         let stream = match timeout(limit, connector.connect(name, stream)).await {
             Ok(Ok(stream)) => stream,
@@ -410,7 +410,12 @@ impl AdminClient {
             Err(_) => return Tried::NotReached(format!("no TLS handshake within {limit:?}")),
         };
         let limit = asked.answer_in.min(left);
-        match timeout(limit, exchange(addr, TokioIo::new(stream), asked)).await {
+        match timeout(
+            limit,
+            exchange(addr, TokioIo::new(stream), &self.identity, asked),
+        )
+        .await
+        {
             Ok(Ok((status, body))) => judged(addr, status, body),
             // With TLS 1.3, a client learns only at this point that its certificate was rejected.
             Ok(Err(e)) if is_of_tls(&*e) => Tried::NotTrusted(not_trusted(&*e)),
@@ -457,6 +462,7 @@ type Stream = TokioIo<tokio_rustls::client::TlsStream<TcpStream>>;
 async fn exchange(
     addr: SocketAddr,
     stream: Stream,
+    identity: &Identity,
     asked: &Asked<'_>,
 ) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
@@ -466,6 +472,9 @@ async fn exchange(
         .method(asked.method.clone())
         .uri(asked.path)
         .header("host", addr.to_string());
+    if let Some(token) = &identity.authorization {
+        request = request.header("authorization", token);
+    }
     for (header, value) in &asked.headers {
         request = request.header(*header, *value);
     }

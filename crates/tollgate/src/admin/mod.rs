@@ -2,4 +2,5 @@
 
 pub mod client;
 pub mod diff;
+mod identity;
 pub mod responses;

@@ -1,6 +1,7 @@
 //! The commands, one module each. A command takes its parsed options and, if it prints results, a
 //! [`Format`](crate::cli::output::Format).
 
+pub mod access;
 pub mod apply;
 pub mod audit;
 pub mod backtest;

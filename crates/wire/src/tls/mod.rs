@@ -10,6 +10,10 @@
 //! against the current certificates. [`Tls::disbelieved`] reports when the peer of an open
 //! connection is no longer trusted, and the connection's owner must then close it.
 
+mod without_certificate;
+
+pub use without_certificate::client_config_without_certificate;
+
 use crate::identity::{IdentityError, PeerIdentity, Role, node_server_name};
 use arc_swap::ArcSwap;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -256,8 +260,16 @@ impl Tls {
     /// For accepting: asks for a certificate of this cluster. `alpns` in order of preference.
     #[must_use]
     pub fn server_config(&self, alpns: &[&str]) -> Arc<ServerConfig> {
+        self.server_config_with(self.current.clone(), alpns)
+    }
+
+    fn server_config_with(
+        &self,
+        clients: Arc<dyn ClientCertVerifier>,
+        alpns: &[&str],
+    ) -> Arc<ServerConfig> {
         let mut config = tls13(ServerConfig::builder_with_provider(provider()))
-            .with_client_cert_verifier(self.current.clone())
+            .with_client_cert_verifier(clients)
             .with_cert_resolver(self.current.clone());
         config.alpn_protocols = alpns.iter().map(|alpn| alpn.as_bytes().to_vec()).collect();
         config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -4,11 +4,13 @@
 //! in this order: the command's form, a remembered reply for its idempotency key ([`replies`]), its
 //! base revision, and its contents. Each changed record appends an entry to the audit chain
 //! ([`crate::protocol::audit`]) in the same step. Files larger than one log entry go through
-//! [`staging`]. Authorization happens earlier, in the admin API, by certificate.
+//! [`staging`]. The admin API has checked the caller's role, and [`access`] holds back the changes
+//! that need approval.
 //!
 //! Remembered replies are replicated state, including their text. Rewording a message in this
 //! module makes replicas of different builds diverge.
 
+pub mod access;
 mod audit;
 mod credits;
 mod import;
@@ -174,7 +176,13 @@ fn judge(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
     if let Some(expected) = command.base_revision.filter(|base| *base != current) {
         return AdminReply::Conflict { expected, current };
     }
+    access::intercept(ledger, command).unwrap_or_else(|| execute(ledger, command))
+}
+
+/// Makes a change that needs no approval, or that has got it.
+fn execute(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
     match &command.change {
+        Change::Access(change) => access::apply(ledger, command, change),
         Change::Apply { items } => upsert::apply(ledger, command, items),
         Change::Stage { .. } => unreachable!("staging is handled before anything is judged"),
         Change::Commit {

@@ -33,6 +33,10 @@ pub struct Reach {
     /// The ROLE of the client certificate: admin, viewer, operator or billing.
     #[arg(long, env = "TOLLGATE_ROLE", default_value = "admin")]
     pub role: Role,
+    /// A file with an admin token to use instead of a client certificate. The token may also be in
+    /// TOLLGATE_TOKEN. --tls-dir then needs only ca.pem.
+    #[arg(long, env = "TOLLGATE_TOKEN_FILE", value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
 }
 
 /// The options of every command that changes the cluster.

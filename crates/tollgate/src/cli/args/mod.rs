@@ -2,6 +2,7 @@
 //!
 //! Clap prints the doc comments of commands and options as `--help`, so they are written for users.
 
+mod access;
 mod billing;
 mod catalog;
 mod cluster;
@@ -12,6 +13,7 @@ mod ledger;
 mod seat;
 mod traffic;
 
+pub use access::{NewToken, Token};
 pub use billing::{Credit, Events};
 pub use catalog::{Apply, Export, Import, Key, KeyImport, Keys};
 pub use cluster::{Certs, Cluster, Config, DAYS_MAX, Demo, NewNode, Node, Server, Status};
@@ -143,6 +145,12 @@ pub enum Command {
     /// If some of the units were not stranded after all, that many may be admitted beyond the
     /// limit, once. The output and the audit log state the maximum.
     WriteOff(WriteOff),
+    /// Create, list or revoke tokens for the admin API and the console.
+    Token {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: Token,
+    },
     /// List, verify or export the audit log of administrative changes.
     Audit {
         /// The subcommand to run.

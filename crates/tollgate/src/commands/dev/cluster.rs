@@ -71,6 +71,7 @@ impl DevNode {
             "node": 1,
             "data_dir": text(&dir.join("node"))?,
             "listen": { "quic": quic, "admin": "127.0.0.1:0" },
+            "admin": { "plain_http_on_loopback": true },
             "member": [{ "node": 1, "quic": quic }],
             "tls": tls_files(&tls, "node-1")?,
             "pepper": { "file": text(&tls.join(certs::PEPPER))? },

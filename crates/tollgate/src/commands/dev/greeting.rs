@@ -20,6 +20,8 @@ pub(super) struct Greeting {
     http: SocketAddr,
     grpc: SocketAddr,
     admin: SocketAddr,
+    /// The link that opens the console, with a token.
+    pub(super) console: Option<String>,
     /// `None` for the sample API.
     upstream: Option<String>,
     /// `None` for the sample catalog.
@@ -53,6 +55,7 @@ impl Greeting {
             http: reachable(gateway.http_addr()),
             grpc: reachable(gateway.grpc_addr().unwrap_or(args.grpc_listen)),
             admin: node.admin_address,
+            console: None,
             upstream: upstream.map(ToString::to_string),
             catalog: args.catalog.as_ref().map(|path| path.display().to_string()),
             data: args.data.display().to_string(),
@@ -77,10 +80,12 @@ impl Greeting {
             }
             None => "the sample; `tollgate init` writes it to a file that you can edit".to_owned(),
         };
+        let console = self.console.as_deref().unwrap_or("no link");
         format!(
             "Tollgate is guarding {upstream} at http://{proxy}\n\n  \
              catalog    {catalog}\n  \
              data       {data}\n  \
+             console    {console}\n  \
              gateways   http://{http}/v1/auth, or {grpc} for Envoy\n\n\
              {}\n\n\
              Other commands find this process when you run them in this directory. Try `tollgate usage`.\n\

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod cluster;
+mod console;
 pub(crate) mod discovery;
 mod examples;
 mod greeting;
@@ -165,6 +166,7 @@ async fn start(
     catalog.apply_at_start(node.admin()).await?;
     let key = key::find_or_create(node, edge, catalog).await?;
     let mut greeting = Greeting::new(args, &gateway, node, upstream.as_ref(), key);
+    greeting.console = console::link(node).await;
     greeting.find_examples(edge, catalog).await;
     Ok((gateway, greeting))
 }

@@ -1,0 +1,61 @@
+//! Who may administer the cluster: admin tokens, four-eyes approval, and who has used the API.
+//!
+//! The node authenticates callers and checks their role against the route. The rules that depend on
+//! replicated state are enforced here, so that a node with an old replica cannot bypass them.
+
+mod api_use;
+mod records;
+mod tokens;
+
+pub use api_use::API_USES_MAX;
+pub use records::{
+    AccessKey, AccessRecord, ApiUse, ChangeRequest, Decision, Difference, Outcome, Policy, Token,
+};
+pub(crate) use records::{AccessTable, table};
+pub use tokens::{TOKEN_LIFETIME_MS_MAX, TOKEN_NAME_BYTES_MAX, TOKENS_MAX, TOKENS_PER_PERSON_MAX};
+
+use crate::ledger::Ledger;
+use crate::protocol::access::{AccessChange, AccessReply};
+use crate::protocol::admin::{AdminCommand, AdminReply};
+
+/// Returns the reply to a command that must not be executed now.
+///
+/// A ledger below cluster version 3 has no tokens and no policy, so it lets every command pass.
+pub(super) fn intercept(ledger: &mut Ledger, command: &AdminCommand) -> Option<AdminReply> {
+    let token = ledger.token_of(&command.principal);
+    if token.is_some_and(|token| !token.is_active(ledger.time())) {
+        let why = "the token has expired or was revoked".to_owned();
+        return Some(AccessReply::Forbidden(why).into());
+    }
+    None
+}
+
+pub(super) fn apply(
+    ledger: &mut Ledger,
+    command: &AdminCommand,
+    change: &AccessChange,
+) -> AdminReply {
+    match change {
+        AccessChange::CreateToken(new) => tokens::create(ledger, command, new),
+        AccessChange::RevokeToken { id, caller_role } => {
+            tokens::revoke(ledger, command, id, *caller_role)
+        }
+        AccessChange::NoteUse { caller_role } => {
+            api_use::note(ledger, &command.principal, *caller_role);
+            unchanged(ledger)
+        }
+        _ => AdminReply::NotFound("change request".into()),
+    }
+}
+
+fn unchanged(ledger: &Ledger) -> AdminReply {
+    let revision = ledger.catalog.revision();
+    AdminReply::Unchanged { revision }
+}
+
+fn done(ledger: &Ledger, changed: usize) -> AdminReply {
+    AdminReply::Done {
+        revision: ledger.catalog.revision(),
+        changed: u32::try_from(changed).unwrap_or(u32::MAX),
+    }
+}
