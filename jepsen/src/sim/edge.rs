@@ -176,6 +176,11 @@ impl Edge {
         self.ledger_clock.read(self.mono(now))
     }
 
+    /// The date that it gives to usage which it collects now.
+    pub(super) fn usage_date(&self, now: u64) -> Option<LedgerTime> {
+        self.ledger_clock.estimate(self.mono(now))
+    }
+
     /// Whether what it knows was proved lately enough to decide on it.
     pub(super) fn is_fresh(&self, now: u64, max_stale_ms: u64) -> bool {
         let now = self.mono(now);

@@ -217,6 +217,9 @@ impl World {
         if let Some(text) = self.truth.naive.meters.mistake(&self.nodes[0].ledger) {
             self.truth.fail(meters::CHECK, None, text);
         }
+        if let Some(text) = self.truth.naive.bookings.mistake(&self.nodes[0].ledger) {
+            self.truth.fail(super::bookings::CHECK, None, text);
+        }
         let customers = self.scenario.customers.iter().enumerate().rev();
         let customers = customers.filter(|(customer, _)| !self.scenario.is_revoked(*customer));
         let limits = customers.flat_map(|(customer, limits)| {

@@ -72,6 +72,8 @@ impl World {
     fn collect_use(&mut self, number: usize) {
         let edge = &mut self.edges[number];
         let mono = edge.mono(self.now);
+        // Runs with the licensing model are at cluster version 3, and the others at version 1.
+        let happened = edge.usage_date(self.now).filter(|_| self.scenario.licensing);
         let (Some(lessee), Some(reporter)) = (&edge.lessee, &mut edge.reporter) else {
             return;
         };
@@ -89,7 +91,8 @@ impl World {
                 meter,
                 units,
             };
-            reporter.add_usage(mono, &line);
+            reporter.add_usage_at(mono, &line, happened);
+ self.truth.naive.bookings.collect(&line, happened);
         }
     }
 
@@ -120,7 +123,7 @@ impl World {
             let delay = self.random.disk.between(SYNC_MS.0, SYNC_MS.1);
             let sealed = matches!(
                 edge.journal.records.get(before),
-                Some(JournalRecord::Report(_))
+                Some(JournalRecord::Report(_) | JournalRecord::DatedReport(..))
             );
             if sealed && std::mem::take(&mut edge.crashes_at_next_write) && self.busy {
                 let before_sync = self.random.disk.below(delay);
@@ -147,7 +150,7 @@ impl World {
         edge.journal.sync(records);
         let written = edge.journal.records.iter().take(records).rev();
         let newest = written.into_iter().find_map(|record| match record {
-            JournalRecord::Report(report) => Some(report.seq),
+            JournalRecord::Report(report) | JournalRecord::DatedReport(report, _) => Some(report.seq),
             _ => None,
         });
         if let (Some(seq), Some(reporter)) = (newest, &mut edge.reporter) {
@@ -168,13 +171,14 @@ impl World {
             let Some(report) = reporter.poll_send(mono) else {
                 return;
             };
+            let date = reporter.date_of(report.seq);
             if edge.last_sent == Some(report.seq) {
                 edge.report_to = (edge.report_to + 1) % nodes;
             }
             edge.last_sent = Some(report.seq);
             let to = edge.report_to;
             self.truth.report_sent(&report);
-            self.send(Actor::Edge(number), Actor::Node(to), Wire::Report(report));
+            self.send(Actor::Edge(number), Actor::Node(to), Wire::Report(report, date));
         }
     }
 

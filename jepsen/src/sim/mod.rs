@@ -5,6 +5,7 @@
 //! gives the same run, which [`Run::trace`] verifies. `docs/internals/testing.md` describes the
 //! checks and the planted faults that test them. Start reading at `world.rs`.
 
+mod bookings;
 mod books;
 mod calendar;
 pub mod campaign;

@@ -5,6 +5,7 @@
 //! predicts every reply and every changed row. It also keeps what only a checker needs: the highest
 //! limit ever in force, every settled unit and every applied report.
 
+use super::bookings::Bookings;
 use super::books::{Balance, Books};
 use super::calendar::{Calendar, Counter};
 use super::catalog;
@@ -112,6 +113,8 @@ pub(super) struct Naive {
     pub(super) refunds: Refunds,
     /// Usage by meter.
     pub(super) meters: Meters,
+    /// Usage by hour.
+    pub(super) bookings: Bookings,
     /// The customer whose key is revoked.
     revoked: Option<usize>,
     /// The highest limit under which units of a counter could be had.
@@ -160,7 +163,8 @@ impl Naive {
                 Command::OpenSession(c) => Some(Reply::OpenSession(self.open_session(c))),
                 Command::Assign(c) => Some(Reply::Assign(self.assign(c))),
                 Command::Position(c) => Some(Reply::Position(self.position(c))),
-                Command::Report(c) => Some(Reply::Report(self.report(c))),
+                Command::Report(c) => Some(Reply::Report(self.report(c, None))),
+                Command::DatedReport(c, date) => Some(Reply::Report(self.report(c, Some(date.happened)))),
                 Command::CloseSession(c) => Some(Reply::CloseSession(self.close(c))),
                 Command::Tick => {
                     self.close_windows();
@@ -609,7 +613,7 @@ impl Naive {
         }
     }
 
-    fn report(&mut self, report: &Report) -> ReportReply {
+    fn report(&mut self, report: &Report, date: Option<LedgerTime>) -> ReportReply {
         let Some(session) = self.sessions.get_mut(&report.session) else {
             return ReportReply::Unknown;
         };
@@ -639,6 +643,7 @@ impl Naive {
         session.hashes.push(report.hash);
         let identity = session.identity.clone();
         self.meters.report(&identity, &report.usage);
+        self.bookings.report(&report.usage, date, self.time);
         for SpentLine {
             account,
             leased,

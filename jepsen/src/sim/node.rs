@@ -15,6 +15,8 @@ use super::world::{Event, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tollgate_core::catalog::Refusal;
+use tollgate_core::protocol::report_date::ReportDate;
+use tollgate_core::tagged::Tagged;
 use tollgate_core::command::{
     AssignReply, CloseSession, Command, OpenNode, OpenNodeReply, Reply, ReportReply,
 };
@@ -729,9 +731,13 @@ impl World {
             Wire::Demand(demand) => self.divide(number, |divider, now, view| {
                 divider.handle_demand(now, view, &demand);
             }),
-            Wire::Report(report) => {
+            Wire::Report(report, date) => {
                 let about = Some((report.session, report.boot));
-                self.propose(number, for_edge(about), Command::Report(report));
+                let command = match date {
+                    Some(happened) => Command::DatedReport(report, Tagged(ReportDate { happened })),
+                    None => Command::Report(report),
+                };
+                self.propose(number, for_edge(about), command);
             }
             Wire::Close {
                 session,

@@ -85,7 +85,7 @@ impl Wire {
             | Self::Shares { .. }
             | Self::Resolved(_)
             | Self::Answer(_) => Stream::Lease,
-            Self::Report(_) | Self::Close { .. } | Self::Reported(_) | Self::Closed(_) => {
+            Self::Report(..) | Self::Close { .. } | Self::Reported(_) | Self::Closed(_) => {
                 Stream::Report
             }
             _ => Stream::Control,
@@ -114,7 +114,8 @@ pub(super) enum Wire {
     Lease(Lease),
     Held(Held),
     Demand(Demand),
-    Report(Report),
+    /// A report, and when its usage happened if the edge says so.
+    Report(Report, Option<LedgerTime>),
     Close {
         session: SessionId,
         boot: Boot,

@@ -101,6 +101,13 @@ impl LedgerClock {
         }
     }
 
+    /// What ledger time most likely is at `now`, or `None` if no message has said it yet. Unlike
+    /// [`Self::read`], this does not fall behind in a long outage, but it may be a little ahead.
+    #[must_use]
+    pub fn estimate(&self, now: Mono) -> Option<LedgerTime> {
+        (self.told > LedgerTime(0)).then(|| self.told.plus_ms(now.since_ms(self.at)))
+    }
+
     /// The least that ledger time can be at `now`.
     #[must_use]
     pub fn read(&self, now: Mono) -> LedgerTime {

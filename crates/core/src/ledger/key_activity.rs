@@ -45,7 +45,7 @@ impl KeyActivity {
 }
 
 impl Ledger {
-    /// The start of the last hour in which usage of this key was settled, if any has been since the
+    /// The start of the last hour in which usage of this key was booked, if any has been since the
     /// cluster reached version 2.
     #[must_use]
     pub fn last_use(&self, key: &str) -> Option<LedgerTime> {
@@ -53,9 +53,9 @@ impl Ledger {
     }
 
     /// Notes usage of a key that is in the catalog.
-    pub(super) fn note_use(&mut self, key: &Name) {
-        let at = LedgerTime(self.meta.time.hour().saturating_mul(HOUR_MS));
-        if self.cluster_version() >= CLUSTER_VERSION_2 && self.last_use(key.as_str()) != Some(at) {
+    pub(super) fn note_use(&mut self, key: &Name, happened: LedgerTime) {
+        let at = LedgerTime(happened.hour().saturating_mul(HOUR_MS));
+        if self.cluster_version() >= CLUSTER_VERSION_2 && self.last_use(key.as_str()) < Some(at) {
             let table = &mut self.key_activity.last_use;
             table.put(key.clone(), Tagged(LastSeen { at }));
         }

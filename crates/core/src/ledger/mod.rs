@@ -273,7 +273,8 @@ impl Ledger {
             Command::OpenSession(c) => Reply::OpenSession(self.open_session(c)),
             Command::Assign(c) => Reply::Assign(self.assign(c)),
             Command::Position(c) => Reply::Position(self.position(c)),
-            Command::Report(c) => Reply::Report(self.report(c)),
+            Command::Report(c) => Reply::Report(self.report(c, None)),
+            Command::DatedReport(c, date) => Reply::Report(self.report(c, Some(date.happened))),
             Command::CloseSession(c) => Reply::CloseSession(self.close_session(c)),
             Command::Tick => {
                 self.retire_sessions();

@@ -101,7 +101,8 @@ impl Meta {
 pub struct UsageKey {
     /// The license.
     pub license: Name,
-    /// Hours since 1970, by ledger time when it was settled; of a day, its first one.
+    /// The hour since 1970 in which the usage happened, or in which an undated report was settled.
+    /// The record of a whole day has the day's first hour.
     pub hour: u64,
     /// Live or test.
     pub environment: Environment,

@@ -13,6 +13,7 @@ use crate::base::table::Table;
 use crate::base::time::LedgerTime;
 use crate::model::account::Name;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// All edge sessions, with their indexes.
 #[derive(Clone, Debug)]
@@ -164,6 +165,11 @@ impl Registry {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> {
         self.sessions.iter().map(|(id, session)| (*id, session))
+    }
+
+    pub(crate) fn after(&self, id: SessionId) -> impl Iterator<Item = (SessionId, &Session)> {
+        let later = self.sessions.range((Bound::Excluded(id), Bound::Unbounded));
+        later.map(|(id, session)| (*id, session))
     }
 
     pub(crate) fn digest(&self) -> u128 {

@@ -18,6 +18,7 @@ use crate::planted::planted;
 use crate::protocol::command::{
     CloseSession, OpenSession, OpenSessionReply, Report, ReportReply, SpentLine,
 };
+use crate::protocol::version::CLUSTER_VERSION_3;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -151,7 +152,20 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn report(&mut self, report: &Report) -> ReportReply {
+    /// The sessions with a higher id than this one, in order, for listings in pages.
+    pub fn sessions_after(&self, id: SessionId) -> impl Iterator<Item = (SessionId, &Session)> {
+        self.sessions.after(id)
+    }
+
+    /// The time at which the usage of a report is booked. An edge's date counts from cluster version
+    /// 3 on. It is moved into the time for which a session can be silent, up to the present.
+    fn booking_time(&self, date: Option<LedgerTime>) -> LedgerTime {
+        let date = date.filter(|_| self.cluster_version() >= CLUSTER_VERSION_3);
+        let now = self.meta.time;
+        date.map_or(now, |date| date.clamp(self.retention_limit(), now))
+    }
+
+    pub(crate) fn report(&mut self, report: &Report, date: Option<LedgerTime>) -> ReportReply {
         if let Err(refusal) = self.may_report(report.session, report.boot) {
             return refusal;
         }
@@ -167,7 +181,7 @@ impl Ledger {
             if report.seq <= last_seq {
                 return ReportReply::Settled { last_seq };
             }
-            return self.apply_report(report);
+            return self.apply_report(report, date);
         });
         planted!(repeated_report_refused, {
             if report.seq <= last_seq {
@@ -189,12 +203,12 @@ impl Ledger {
                 expected: last_seq.next(),
             };
         }
-        self.apply_report(report)
+        self.apply_report(report, date)
     }
 
     /// Posts the next report of a session, whose hash has been verified.
-    fn apply_report(&mut self, report: &Report) -> ReportReply {
-        let time = self.meta.time;
+    fn apply_report(&mut self, report: &Report, date: Option<LedgerTime>) -> ReportReply {
+        let (time, happened) = (self.meta.time, self.booking_time(date));
         self.sessions.update(report.session, |session| {
             session.last_seq = report.seq;
             session.seen = time;
@@ -207,10 +221,10 @@ impl Ledger {
             self.settle(report.session, line);
         }
         for line in &report.usage {
-            self.count_usage(report.session, line, time);
+            self.count_usage(report.session, line, happened);
             planted!(further_meters_billed_twice, {
                 if line.meter.as_str() != crate::model::terms::REQUESTS {
-                    self.count_usage(report.session, line, time);
+                    self.count_usage(report.session, line, happened);
                 }
             });
         }

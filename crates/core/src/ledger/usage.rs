@@ -210,7 +210,7 @@ impl Ledger {
             return self.suspend(session, &name, line.units);
         }
         // A key's first line of each hour gets here, because it has no record to be added to.
-        self.note_use(&line.key);
+        self.note_use(&line.key, happened);
         let full = self.usage.in_hour(&key.license, key.hour) >= USAGE_KEYS_PER_HOUR_MAX;
         if full && self.usage.get(&key).is_none() {
             key.key = None;

@@ -4,6 +4,7 @@
 //! counts boots, sessions and epochs from 1 again. Only its [`ClusterId`] tells the two apart.
 
 use crate::base::ids::NodeId;
+use crate::base::tagged::is_default;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -20,7 +21,7 @@ impl fmt::Display for ClusterId {
 }
 
 /// A node's description of its cluster. From protocol 2 on, it directly follows the node's first
-/// `Hello`, and is sent again when the id or the members change.
+/// `Hello`, and is sent again when the id, the members or the cluster version change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterInfo {
     /// The cluster's id, or `None` if the node's replica is still at cluster version 1.
@@ -32,6 +33,9 @@ pub struct ClusterInfo {
     pub confirmed: bool,
     /// The members, as far as the node's replica knows them.
     pub members: MemberList,
+    /// The cluster version of the node's replica, or 0 from a node that is too old to say.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub version: u32,
 }
 
 /// The members of a cluster at one point of its log, including those that do not vote yet.

@@ -13,6 +13,7 @@ use crate::model::catalog::PepperId;
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::cluster_info::ClusterId;
 use crate::protocol::losses::Losses;
+use crate::protocol::report_date::ReportDate;
 use crate::protocol::seats::{SeatAnswers, SeatAsks};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -63,6 +64,8 @@ pub enum Command {
     ManyNetworks(Tagged<ManyNetworks>),
     /// An issuer has counted who holds the units of some accounts. This needs cluster version 2.
     Losses(Tagged<Losses>),
+    /// An edge's usage, with the time at which it happened. This needs cluster version 3.
+    DatedReport(Report, Tagged<ReportDate>),
 }
 
 /// See [`Command::ManyNetworks`].
@@ -243,7 +246,7 @@ pub enum Reply {
     Assign(AssignReply),
     /// To [`Command::Position`].
     Position(PositionReply),
-    /// To [`Command::Report`].
+    /// To [`Command::Report`] and [`Command::DatedReport`].
     Report(ReportReply),
     /// To [`Command::CloseSession`].
     CloseSession(ReportReply),

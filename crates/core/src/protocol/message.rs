@@ -10,13 +10,15 @@ use crate::base::ids::{
     AskNo, Boot, ContactNo, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Rev, Revision, Seq,
     SessionId, Slot, Units,
 };
-use crate::base::tagged::Tagged;
+use crate::base::tagged::{Advisory, Tagged};
 use crate::base::time::LedgerTime;
 use crate::model::account::{AccountId, Name};
 use crate::model::share::Share;
 use crate::model::terms::CallerTerms;
 use crate::protocol::command::{ManyNetworks, Report, ReportReply};
 use crate::protocol::estimates::{EstimateAsks, Estimates};
+use crate::protocol::report_date::ReportDate;
+use crate::protocol::traffic::CheckTotals;
 use crate::protocol::seats::{SeatAnswers, SeatAsks};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -347,6 +349,10 @@ pub enum EdgeMessage {
     ManyNetworks(Tagged<ManyNetworks>),
     /// Questions about what is left of limits, on the Lease stream. They need protocol 2.
     Estimates(Tagged<EstimateAsks>),
+    /// A [`Report`] with the time at which its usage happened. It needs protocol 3.
+    DatedReport(Report, Tagged<ReportDate>),
+    /// Counts of checks. They travel on the Control stream, get no answer, and need protocol 3.
+    Traffic(Advisory<CheckTotals>),
 }
 
 /// What the ledger said of a report or an end, and of whose: an edge may be in another session by
@@ -421,7 +427,7 @@ pub enum NodeMessage {
     /// See [`Shares`].
     Shares(Shares),
     /// The cluster's id and members. It needs protocol 2.
-    Cluster(crate::base::tagged::Advisory<crate::protocol::cluster_info::ClusterInfo>),
+    Cluster(Advisory<crate::protocol::cluster_info::ClusterInfo>),
     /// A part of the catalog's routes. It needs protocol 2.
     ApiRoutes(Tagged<ApiRoutes>),
     /// Answers to `Seats`.

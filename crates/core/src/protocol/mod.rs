@@ -14,5 +14,7 @@ pub mod estimates;
 pub mod item;
 pub mod losses;
 pub mod message;
+pub mod report_date;
 pub mod seats;
+pub mod traffic;
 pub mod version;

@@ -75,6 +75,8 @@ pub(super) struct Cluster {
     /// `None` until the journal or the first node has said.
     pub(super) identity: Option<Identity>,
     pub(super) members: MemberList,
+    /// The highest cluster version that a node has named, or 0 if none has.
+    pub(super) version: u32,
     /// What the journal says about the cluster.
     pub(super) saved: Option<KnownCluster>,
     /// When the edge last connected to a node after having no connection.
@@ -172,6 +174,7 @@ impl Driver {
         }
         self.nodes.handle_up(node, boot, outbox);
         self.reports.handle_up(node);
+        self.told_checks.handle_up(node, self.cache.counts.totals());
         if let Some(own) = self.session.boot() {
             self.name_boot(node, own);
             self.keep_alive_at(node, own);
@@ -194,6 +197,7 @@ impl Driver {
         if let Some(identity) = &mut self.cluster.identity {
             identity.id = identity.id.or(info.id);
         }
+        self.cluster.version = self.cluster.version.max(info.version);
         self.handle_members(now, info.members);
     }
 
@@ -245,6 +249,7 @@ impl Driver {
         self.cache.doubt();
         self.traffic = self.traffic_counts();
         self.cluster.members = MemberList::default();
+        self.cluster.version = 0;
         self.lessee = Lessee::new(Boot(0));
         self.rates = Rates::default();
         self.resolves = Resolves::default();
@@ -274,6 +279,7 @@ mod tests {
                 older_than_id,
                 confirmed: true,
                 members: MemberList::default(),
+ version: 0,
             });
             let own = Identity {
                 incarnation: Incarnation(1),

@@ -8,9 +8,10 @@
 //! * Callers: `guesses`, `resolve`, `registry`, `subjects`, `idle` and `windows`. Routes: `routes`.
 //! * Seats: `seats` and `seat_questions`.
 //! * Units: `wait` and `rates`. What is left of them: `estimates`.
-//! * Usage: `session`, `schedule`, `reports`, `journal` and `closing`.
+//! * Usage: `session`, `schedule`, `reports`, `journal` and `closing`. Monitoring: `check_totals`.
 
 mod answers;
+mod check_totals;
 mod closing;
 mod cluster;
 mod estimates;
@@ -52,6 +53,7 @@ use crate::driver::journal::Journal;
 use crate::driver::link::{Addresses, Event};
 use crate::principal::credential::{Hash, Presented};
 use crate::principal::{Caller, Plans, Wants};
+use check_totals::ToldChecks;
 use closing::Closing;
 use cluster::Cluster;
 use estimates::EstimateQuestions;
@@ -196,6 +198,7 @@ pub(crate) struct Driver {
     /// The denied credentials in the cache, oldest first.
     denials: VecDeque<Hash>,
     traffic: TrafficCounts,
+    told_checks: ToldChecks,
     schedule: FlushSchedule,
     kept_alive_at: Mono,
     wanted_at: Mono,
@@ -251,6 +254,7 @@ impl Driver {
             ledger_clock: LedgerClock::default(),
             denials: VecDeque::new(),
             traffic: TrafficCounts::default(),
+ told_checks: ToldChecks::default(),
             schedule: FlushSchedule::new(journal_interval_ms),
             kept_alive_at: Mono(0),
             wanted_at: Mono(0),
@@ -516,6 +520,7 @@ impl Driver {
             self.deactivate_idle(now);
             self.let_go(now);
             self.update_links(now);
+ self.tell_checks(now);
             self.publish(now);
             if self.schedule.handle_pass(now, clock::now()) {
                 self.reports.checkpoint_due(now);

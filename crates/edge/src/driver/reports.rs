@@ -16,6 +16,9 @@ use tollgate_core::ids::{NodeId, Seq, Units};
 use tollgate_core::lessee::{Cell, Fate};
 use tollgate_core::message::{EdgeMessage, SessionAnswer};
 use tollgate_core::reporter::{Event, JournalRecord, Reporter};
+use tollgate_core::protocol::report_date::ReportDate;
+use tollgate_core::tagged::Tagged;
+use tollgate_core::version::{CLUSTER_VERSION_3, EDGE_PROTOCOL_3};
 
 /// The pause before reports go to another node after one could not serve them.
 const ELSEWHERE_MS: u64 = 100;
@@ -147,12 +150,17 @@ pub(super) fn ms(duration: Duration) -> u64 {
 
 impl Driver {
     /// Passes the usage since the last call to the reporter.
+    ///
+    /// Usage gets a date only from cluster version 3 on. Until then, the journal stays readable by
+    /// the previous release.
     pub(super) fn collect(&mut self, now: Mono) {
+        let is_dated = self.cluster.version >= CLUSTER_VERSION_3;
+        let happened = self.ledger_clock.estimate(now).filter(|_| is_dated);
         let Some(reporter) = &mut self.reports.reporter else {
             return;
         };
         self.registry.collect(now, &self.cache.counts, |line| {
-            reporter.add_usage(now, line);
+            reporter.add_usage_at(now, line, happened);
         });
         (self.reports.accounts, self.reports.held) = (0, 0);
         for (account, cell) in self.lessee.cells() {
@@ -171,7 +179,7 @@ impl Driver {
         }
         let extra = self.cache.reservations.extra.take();
         for line in extra.usage() {
-            reporter.add_usage(now, &line);
+            reporter.add_usage_at(now, &line, happened);
         }
         for (account, units) in &extra.unleased {
             reporter.add_spent(now, account, 0, *units);
@@ -242,11 +250,13 @@ impl Driver {
         let (Some(node), Some(reporter)) = (node, &mut self.reports.reporter) else {
             return;
         };
+        let takes_dates = self.nodes.protocol(node) >= Some(EDGE_PROTOCOL_3);
         while let Some(report) = reporter.poll_send(now) {
-            if self
-                .nodes
-                .send(node, Stream::Report, EdgeMessage::Report(report))
-            {
+            let message = match reporter.date_of(report.seq).filter(|_| takes_dates) {
+                Some(happened) => EdgeMessage::DatedReport(report, Tagged(ReportDate { happened })),
+                None => EdgeMessage::Report(report),
+            };
+            if self.nodes.send(node, Stream::Report, message) {
                 self.traffic.reports += 1;
             }
         }

@@ -280,8 +280,8 @@ impl Driver {
                 let mut reporter = Reporter::new(session, boot, journal);
                 // This usage was written after the previous session was lost, and is in no report.
                 let unreported = kept.filter(|kept| kept.session.is_none());
-                if let Some((_, spent, usage)) = unreported.and_then(|kept| kept.checkpoint) {
-                    reporter.add_lines(now, &(spent, usage));
+                if let Some(checkpoint) = unreported.and_then(|kept| kept.checkpoint) {
+                    reporter.add_checkpoint(now, &checkpoint);
                 }
                 self.reports.reporter = Some(reporter);
             }

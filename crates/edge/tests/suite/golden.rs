@@ -7,6 +7,9 @@ use tollgate_core::account::{AccountId, Environment, Name};
 use tollgate_core::command::{Report, SpentLine, UsageLine};
 use tollgate_core::hex;
 use tollgate_core::ids::{Boot, Incarnation, Nonce, Seq, SessionId};
+use tollgate_core::protocol::report_date::ReportDate;
+use tollgate_core::tagged::Tagged;
+use tollgate_core::time::LedgerTime;
 use tollgate_edge::internals::JournalEntry;
 use tollgate_wire::codec::{DecodeError, budget, decode, encode};
 
@@ -28,6 +31,16 @@ fn entries() -> Vec<JournalEntry> {
         units: 1003,
     }];
     let (session, seq) = (SessionId(5), Seq(17));
+    let report = Report {
+        session,
+        boot: Boot(301),
+        seq,
+        // A report that is sent again after an upgrade must have the same hash.
+        hash: Report::content_hash(session, seq, &spent, &usage),
+        spent: spent.clone(),
+        usage: usage.clone(),
+    };
+    let date = Tagged(ReportDate { happened: LedgerTime(1_797_000_000_000) });
     vec![
         JournalEntry::Head {
             cluster: name("eu-1"),
@@ -38,21 +51,13 @@ fn entries() -> Vec<JournalEntry> {
             session,
             incarnation: Incarnation(2),
         },
-        JournalEntry::Report(Report {
-            session,
-            boot: Boot(301),
-            seq,
-            // A report that is sent again after an upgrade must have the same hash.
-            hash: Report::content_hash(session, seq, &spent, &usage),
-            spent: spent.clone(),
-            usage: usage.clone(),
-        }),
+        JournalEntry::Report(report.clone()),
         JournalEntry::Checkpoint {
             seq,
             part: 1,
             parts: 3,
             spent,
-            usage,
+            usage: usage.clone(),
         },
         JournalEntry::Acknowledged(seq),
         JournalEntry::Closed,
@@ -63,6 +68,8 @@ fn entries() -> Vec<JournalEntry> {
                 members: tollgate_core::cluster_info::MemberList::default(),
             },
         )),
+        JournalEntry::DatedReport(report, date.clone()),
+        JournalEntry::DatedCheckpoint { seq, part: 2, parts: 3, usage, date },
     ]
 }
 

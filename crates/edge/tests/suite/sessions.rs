@@ -180,7 +180,7 @@ fn checkpointed(world: &World, copy: &std::path::Path) -> u64 {
         &crate::world::name("e"),
     );
     let checkpoint = journal.unwrap().kept().checkpoint.clone();
-    let spent = checkpoint.map(|(_, spent, _)| spent).unwrap_or_default();
+    let spent = checkpoint.map(|kept| kept.spent).unwrap_or_default();
     spent.iter().map(|line| line.leased).sum()
 }
 

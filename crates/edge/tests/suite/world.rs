@@ -159,6 +159,7 @@ impl World {
                 older_than_id: true,
                 confirmed: true,
                 members: MemberList::default(),
+ version: 0,
             },
             keys: 0,
             questions: BTreeSet::new(),
@@ -802,6 +803,9 @@ impl State {
                 let issuer = &mut self.nodes.get_mut(&id).unwrap().issuer;
                 issuer.handle_held(now, &self.ledger, &held);
                 None
+            }
+            EdgeMessage::DatedReport(..) | EdgeMessage::Traffic(_) => {
+                panic!("a message of protocol 3 was sent to a node of an older protocol")
             }
             EdgeMessage::Report(report) => {
                 self.asked.reports += 1;

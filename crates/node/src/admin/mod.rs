@@ -23,6 +23,7 @@ mod roles;
 mod routes;
 mod seats;
 mod status;
+mod traffic;
 mod version;
 mod write_off;
 

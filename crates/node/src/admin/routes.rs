@@ -33,6 +33,7 @@ pub(super) fn all() -> Routes {
         .route("/admin/v1/events", get(billing::events))
         .route("/admin/v1/audit", get(listings::audit))
         .route("/admin/v1/status", get(status::status))
+        .merge(super::traffic::routes())
         .route_layer(only(roles::READING))
         .merge(super::access::routes())
         .merge(

@@ -19,6 +19,7 @@ use crate::raft::{RaftNode, old_release};
 use crate::service::Serving;
 use crate::service::limiter::ConnectionLimiter;
 use crate::service::notices::{self, Notice};
+use crate::service::traffic::TrafficHistory;
 use crate::service::{EDGES_MAX, Service, ServiceCounts, cluster_info, connection};
 use crate::storage::REBUILD;
 use std::sync::{Arc, Mutex};
@@ -254,6 +255,8 @@ impl Starting {
             fatal: fatal.clone(),
             counts: ServiceCounts::default(),
             limiter: Mutex::new(ConnectionLimiter::new(EDGES_MAX)),
+ sessions: Mutex::default(),
+ traffic: Mutex::new(TrafficHistory::new(crate::base::clock::wall())),
         })));
         parts.spawn(restart::hand_over_saved_buckets(state.clone()));
         let buckets = task.run_and_hand_over(consensus.clone(), inputs, fatal.clone());

@@ -31,16 +31,16 @@ pub(crate) async fn run(
 ) {
     let mut published = None;
     loop {
-        let (is_ready, entry) = {
+        let (is_ready, entry, version) = {
             let ledger = ledger.read();
             let is_ready = ledger.node_boot(node) >= Some(boot) && !ledger.needs_cluster_id();
-            (is_ready, ledger.cluster_id().cloned())
+            (is_ready, ledger.cluster_id().cloned(), ledger.cluster_version())
         };
         let id = entry.as_ref().map(|entry| entry.id);
         // The index is read first, so that a list is never older than its index says.
         let index = store.members_index();
-        if is_ready && published != Some((id, index)) {
-            published = Some((id, index));
+        if is_ready && published != Some((id, index, version)) {
+            published = Some((id, index, version));
             let member = |(node, address)| Member {
                 node: NodeId(node),
                 address,
@@ -54,6 +54,7 @@ pub(crate) async fn run(
                 older_than_id: entry.is_some_and(|entry| entry.older_than_id),
                 confirmed: false,
                 members: MemberList { index, nodes },
+ version,
             }));
         }
         tokio::select! {

@@ -84,6 +84,13 @@ impl Contact {
         if before == Some(bound) {
             return;
         }
+        {
+            let mut sessions = self.service.sessions();
+            if let Some(before) = before {
+                sessions.remove(&(before.session, self.number));
+            }
+            sessions.insert((bound.session, self.number), self.protocol());
+        }
         if let Some(before) = before {
             self.tell(Input::Disconnected(before.boot, self.number))
                 .await;
@@ -206,6 +213,7 @@ async fn serve_streams(
     parts.shutdown().await;
     let bound = *contact.bound.borrow();
     if let Some(bound) = bound {
+        service.sessions().remove(&(bound.session, number));
         contact.tell(Input::Disconnected(bound.boot, number)).await;
     }
     result

@@ -1,5 +1,5 @@
 //! The Control stream, which carries the hello, the opening of a session, keepalives, catalog
-//! changes and notices from the node.
+//! changes, notices from the node and the edge's counts of checks.
 
 use super::cluster_info::Updates;
 use super::connection::{Contact, flush, push, receive, write};
@@ -17,6 +17,7 @@ use tollgate_core::ids::{Boot, Nonce, Revision, SessionId};
 use tollgate_core::ledger::EdgeBoot;
 use tollgate_core::message::{EdgeMessage, Hello, NodeMessage, Sender};
 use tollgate_core::time::Received;
+use tollgate_core::protocol::traffic::{CheckTotals, REASONS_MAX};
 use tollgate_core::version::agree_edge_protocol;
 use tollgate_wire::codec;
 use tollgate_wire::frame::Class;
@@ -71,8 +72,12 @@ pub(super) async fn serve(
         return Ok(());
     }
     let reading = async {
+        let mut checks = CheckTotals::default();
         while let Some(message) = receive(&mut reader).await? {
-            take(contact, &credentials, message).await?;
+            match message {
+                EdgeMessage::Traffic(totals) => count_checks(contact, &mut checks, totals.0)?,
+                message => take(contact, &credentials, message).await?,
+            }
         }
         Ok(())
     };
@@ -88,6 +93,19 @@ pub(super) async fn serve(
         ended = write(writer, queue) => ended,
         () = tell_news(contact, &credentials, notice, told_routes) => Ok(()),
     }
+}
+
+/// Adds the checks that the edge has answered since its `last` message to the node's history.
+fn count_checks(contact: &Contact, last: &mut CheckTotals, totals: CheckTotals) -> Result<(), Violation> {
+    let found = totals.refused.len();
+    if found > REASONS_MAX {
+        return Err(Violation::Protocol(format!(
+            "Traffic with {found} reasons: expected at most {REASONS_MAX}"
+        )));
+    }
+    contact.service.traffic().add(clock::wall(), last, &totals);
+    *last = totals;
+    Ok(())
 }
 
 /// The word for a message in errors.
@@ -106,6 +124,8 @@ pub(super) fn name(message: &EdgeMessage) -> &'static str {
         EdgeMessage::Seats(_) => "Seats",
         EdgeMessage::ManyNetworks(_) => "ManyNetworks",
         EdgeMessage::Estimates(_) => "Estimates",
+        EdgeMessage::DatedReport(..) => "DatedReport",
+        EdgeMessage::Traffic(_) => "Traffic",
     }
 }
 

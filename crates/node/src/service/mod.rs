@@ -17,6 +17,7 @@ mod many_networks;
 pub mod notices;
 mod report;
 mod seats;
+pub(crate) mod traffic;
 
 use crate::base::fatal::Fatal;
 use crate::base::pepper::Pepper;
@@ -26,13 +27,15 @@ use crate::machine::SharedLedger;
 use crate::raft::consensus::Proposer;
 use crate::raft::members::MEMBERS_MAX;
 use limiter::ConnectionLimiter;
+use std::collections::BTreeMap;
+use traffic::TrafficHistory;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tollgate_core::account::Name;
 use tollgate_core::cluster_info::ClusterInfo;
-use tollgate_core::ids::{Boot, NodeId};
+use tollgate_core::ids::{Boot, NodeId, SessionId};
 use tollgate_wire::quic::{CONNECTIONS_MAX, Connection};
 
 /// Holds the service once this start of the node has its boot number, and `None` until then.
@@ -91,9 +94,29 @@ pub struct Service {
     pub counts: ServiceCounts,
     /// The connected edges.
     pub(crate) limiter: Mutex<ConnectionLimiter<Connection>>,
+    /// The protocol version of each connection that serves a session, by that session and the
+    /// connection's number.
+    pub(crate) sessions: Mutex<BTreeMap<(SessionId, u64), u16>>,
+    /// The checks that edges have answered lately.
+    pub(crate) traffic: Mutex<TrafficHistory>,
 }
 
 impl Service {
+    /// The protocol version of a session's newest connection, or `None` if it has none.
+    pub(crate) fn protocol_of(&self, session: SessionId) -> Option<u16> {
+        let sessions = self.sessions();
+        let newest = sessions.range((session, 0)..=(session, u64::MAX)).next_back();
+        newest.map(|(_, protocol)| *protocol)
+    }
+
+    pub(crate) fn traffic(&self) -> MutexGuard<'_, TrafficHistory> {
+        self.traffic.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn sessions(&self) -> MutexGuard<'_, BTreeMap<(SessionId, u64), u16>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn limiter(&self) -> MutexGuard<'_, ConnectionLimiter<Connection>> {
         self.limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -120,7 +143,7 @@ pub struct ServiceCounts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Bound {
     pub(crate) boot: Boot,
-    pub(crate) session: tollgate_core::ids::SessionId,
+    pub(crate) session: SessionId,
 }
 
 /// What an edge did that ends its connection.

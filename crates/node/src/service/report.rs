@@ -20,6 +20,9 @@ use tollgate_core::ids::SessionId;
 use tollgate_core::message::{EdgeMessage, NodeMessage, SessionAnswer};
 use tollgate_core::reporter::PATIENCE_MS;
 use tollgate_core::time::Mono;
+use tollgate_core::protocol::report_date::ReportDate;
+use tollgate_core::tagged::Tagged;
+use tollgate_core::version::CLUSTER_VERSION_3;
 use tollgate_wire::quic::Framed;
 
 /// An edge that reports again within this time of a reply has more usage than fits one report, so
@@ -35,7 +38,10 @@ pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), 
     while let Some(message) = receive(&mut reader).await? {
         let answer = match message {
             EdgeMessage::Report(report) => {
-                settle(contact, report, patience(clock::mono(), answered_at)).await?
+                settle(contact, report, None, patience(clock::mono(), answered_at)).await?
+            }
+            EdgeMessage::DatedReport(report, date) => {
+                settle(contact, report, Some(date), patience(clock::mono(), answered_at)).await?
             }
             EdgeMessage::CloseSession { last_seq } => {
                 let Bound { boot, session } = contact.bound().await?;
@@ -86,6 +92,7 @@ fn patience(now: Mono, answered_at: Option<Mono>) -> Duration {
 async fn settle(
     contact: &Contact,
     report: Report,
+    date: Option<Tagged<ReportDate>>,
     patience: Duration,
 ) -> Result<NodeMessage, Violation> {
     let Some(bound) = contact.bound_for(report.boot).await? else {
@@ -105,10 +112,16 @@ async fn settle(
     }
     let (session, boot) = (report.session, report.boot);
     let counts = &contact.service.counts;
+    // Below cluster version 3, other nodes may be unable to decode a date.
+    let takes_dates = || contact.service.ledger.read().cluster_version() >= CLUSTER_VERSION_3;
+    let command = match date {
+        Some(date) if takes_dates() => Command::DatedReport(report, date),
+        _ => Command::Report(report),
+    };
     match contact
         .service
         .proposer
-        .propose_within(&Command::Report(report), patience)
+        .propose_within(&command, patience)
         .await
     {
         Ok(Reply::Report(reply)) => {

@@ -566,6 +566,7 @@ fn commands() -> Vec<Command> {
         Command::Seats(crate::golden_seats::asks()),
         Command::ManyNetworks(many_networks()),
         crate::golden_losses::command(),
+ Command::DatedReport(report(), crate::golden_edge_usage::date()),
     ]
 }
 
@@ -633,6 +634,8 @@ fn what_edges_send() {
             EdgeMessage::Seats(crate::golden_seats::asks()),
             EdgeMessage::ManyNetworks(many_networks()),
             EdgeMessage::Estimates(crate::golden_estimates::asks()),
+ EdgeMessage::DatedReport(report(), crate::golden_edge_usage::date()),
+ EdgeMessage::Traffic(crate::golden_edge_usage::totals()),
         ],
     );
 }
@@ -726,6 +729,7 @@ fn what_nodes_send() {
                         address: "a:1".to_owned(),
                     }],
                 },
+                version: 0,
             })),
             api_routes(),
             NodeMessage::Seats(crate::golden_seats::answers()),

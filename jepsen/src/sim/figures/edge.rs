@@ -239,7 +239,7 @@ impl Edge {
         while !self.is_cut_off
             && let Some(report) = self.reporter.poll_send(Mono(now))
         {
-            wires.push(Wire::Report(report));
+            wires.push(Wire::Report(report, None));
         }
         wires
     }

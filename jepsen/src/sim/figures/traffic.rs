@@ -25,7 +25,7 @@ pub(super) struct Traffic {
 impl Traffic {
     pub(super) fn count(&mut self, wire: &Wire) {
         match wire {
-            Wire::Report(_) | Wire::Reported(_) => self.reports += 1,
+            Wire::Report(..) | Wire::Reported(_) => self.reports += 1,
             Wire::Lease(_) | Wire::Held(_) | Wire::Resolve { .. } => self.asked += 1,
             _ => self.told += 1,
         }
@@ -46,7 +46,7 @@ fn lines(wire: &Wire) -> usize {
     match wire {
         Wire::Lease(lease) => lease.slots.iter().map(|part| part.lines.len()).sum(),
         Wire::Answer(answer) => answer.slots.iter().map(answered).sum(),
-        Wire::Report(report) => report.spent.len() + report.usage.len(),
+        Wire::Report(report, _) => report.spent.len() + report.usage.len(),
         _ => 1,
     }
 }

@@ -317,7 +317,7 @@ impl World {
                 lease_no,
                 need,
             } => Some(self.serve(|server| server.resolve(now, (boot, customer, lease_no, need)))),
-            Wire::Report(report) => {
+            Wire::Report(report, _) => {
                 let due = &mut self.reports_due[edge % NODES];
                 if *due <= now {
                     *due = now + PATIENCE_MS;

@@ -7,13 +7,20 @@
 //! **With a journal, a report is sent only after it is on disk.** A restarted edge therefore knows
 //! every report number that may have reached the ledger, and nothing is counted twice. The ledger's
 //! side is [`crate::ledger::sessions`].
+//!
+//! Usage that is added with a date is never summed with that of another quarter of an hour, up to
+//! [`EARLIER_LINES_MAX`]. Each report then has one date, which the journal keeps with it.
 
+mod checkpoint;
+mod quarters;
 mod unreported;
 
-pub use unreported::{Lines, REPORT_BYTES_MAX, left_of_checkpoint};
+pub use checkpoint::{Checkpoint, DatedLine, left_of_checkpoint};
+pub use quarters::EARLIER_LINES_MAX;
+pub use unreported::{Lines, REPORT_BYTES_MAX};
 
 use crate::base::ids::{Boot, Seq, SessionId, Units};
-use crate::base::time::Mono;
+use crate::base::time::{LedgerTime, Mono};
 use crate::model::account::AccountId;
 use crate::planted::planted;
 use crate::protocol::command::{Report, ReportReply, SpentLine, UsageLine};
@@ -50,6 +57,10 @@ pub enum JournalRecord {
     },
     /// Everything up to this number is applied; the records before it may be cut off.
     Acknowledged(Seq),
+    /// A sealed report with the time at which its usage happened.
+    DatedReport(Report, LedgerTime),
+    /// A checkpoint in which some usage has a date.
+    DatedCheckpoint(Checkpoint),
 }
 
 /// Something the driver must act on.
@@ -94,9 +105,22 @@ pub enum ResumeError {
     },
 }
 
+impl JournalRecord {
+    /// The record of a sealed report, which has a date only if the report has one.
+    #[must_use]
+    pub fn of_report(report: Report, happened: Option<LedgerTime>) -> Self {
+        match happened {
+            Some(happened) => Self::DatedReport(report, happened),
+            None => Self::Report(report),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 struct Sealed {
     report: Report,
+    /// When its usage happened, if that is known.
+    happened: Option<LedgerTime>,
     /// On disk, or no journal is kept.
     written: bool,
     /// Handed to the journal.
@@ -147,40 +171,40 @@ impl Reporter {
         records: impl IntoIterator<Item = JournalRecord>,
     ) -> Result<Self, ResumeError> {
         let mut this = Self::new(session, boot, true);
-        let mut checkpoint: Option<(Seq, Lines)> = None;
+        let mut checkpoint: Option<Checkpoint> = None;
         let mut newest = Seq(0);
         for record in records {
-            match record {
-                JournalRecord::Report(report) => {
-                    newest = newest.max(report.seq);
-                    checkpoint = checkpoint
-                        .filter(|(seq, _)| *seq == report.seq)
-                        .map(|(seq, lines)| (seq.next(), left_of_checkpoint(lines, &report)));
-                    if report.seq > ledger {
-                        let next = this
-                            .sealed
-                            .back()
-                            .map_or(ledger, |last| last.report.seq)
-                            .next();
-                        if report.seq != next {
-                            return Err(ResumeError::Hole {
-                                session,
-                                missing: next,
-                            });
-                        }
-                        let report = Report { boot, ..report };
-                        this.sealed.push_back(Sealed {
-                            report,
-                            written: true,
-                            handed: true,
-                            sent_at: None,
-                        });
-                    }
-                }
+            let (report, happened) = match record {
+                JournalRecord::Report(report) => (report, None),
+                JournalRecord::DatedReport(report, happened) => (report, Some(happened)),
                 JournalRecord::Checkpoint { seq, spent, usage } => {
-                    checkpoint = Some((seq, (spent, usage)));
+                    checkpoint = Some(Checkpoint::undated(seq, (spent, usage)));
+                    continue;
                 }
-                JournalRecord::Acknowledged(seq) => newest = newest.max(seq),
+                JournalRecord::DatedCheckpoint(dated) => {
+                    checkpoint = Some(dated);
+                    continue;
+                }
+                JournalRecord::Acknowledged(seq) => {
+                    newest = newest.max(seq);
+                    continue;
+                }
+            };
+            newest = newest.max(report.seq);
+            checkpoint = checkpoint.and_then(|checkpoint| checkpoint.after(&report));
+            if report.seq > ledger {
+                let last = this.sealed.back().map_or(ledger, |last| last.report.seq);
+                if report.seq != last.next() {
+                    let missing = last.next();
+                    return Err(ResumeError::Hole { session, missing });
+                }
+                this.sealed.push_back(Sealed {
+                    report: Report { boot, ..report },
+                    happened,
+                    written: true,
+                    handed: true,
+                    sent_at: None,
+                });
             }
         }
         if newest < ledger {
@@ -191,10 +215,8 @@ impl Reporter {
             });
         }
         this.last_seq = newest;
-        if let Some((seq, lines)) = checkpoint
-            && seq == newest.next()
-        {
-            this.add_lines(now, &lines);
+        if let Some(checkpoint) = checkpoint.filter(|checkpoint| checkpoint.seq == newest.next()) {
+            this.add_checkpoint(now, &checkpoint);
         }
         Ok(this)
     }
@@ -220,23 +242,42 @@ impl Reporter {
         self.unreported.add_spent(account, leased, unleased);
     }
 
-    /// Adds use of a meter since the last call.
+    /// Adds use of a meter since the last call, without a date.
     pub fn add_usage(&mut self, now: Mono, line: &UsageLine) {
+        self.add_usage_at(now, line, None);
+    }
+
+    /// Adds usage of a meter with the time at which it happened, if that is known. A date leads to
+    /// journal records that earlier releases cannot read, so pass none below cluster version 3.
+    pub fn add_usage_at(&mut self, now: Mono, line: &UsageLine, happened: Option<LedgerTime>) {
         if line.units == 0 {
             return;
         }
         self.open_since.get_or_insert(now);
-        self.unreported.add_usage(line);
+        self.unreported.add_usage(line, happened);
     }
 
-    /// Adds what the last checkpoint before a crash says, where it goes on in a new session.
-    pub fn add_lines(&mut self, now: Mono, (spent, usage): &Lines) {
-        for line in spent {
+    /// Adds the usage of the last checkpoint before a crash, with its dates.
+    pub fn add_checkpoint(&mut self, now: Mono, checkpoint: &Checkpoint) {
+        for line in &checkpoint.spent {
             self.add_spent(now, &line.account, line.leased, line.unleased);
         }
-        for line in usage {
-            self.add_usage(now, line);
+        for (happened, line) in &checkpoint.usage {
+            self.add_usage_at(now, line, *happened);
         }
+    }
+
+    /// [`Self::add_checkpoint`] for the lines of an undated checkpoint.
+    pub fn add_lines(&mut self, now: Mono, lines: &Lines) {
+        let checkpoint = Checkpoint::undated(self.last_seq.next(), lines.clone());
+        self.add_checkpoint(now, &checkpoint);
+    }
+
+    /// When the usage of an unacknowledged report happened, if that is known.
+    #[must_use]
+    pub fn date_of(&self, seq: Seq) -> Option<LedgerTime> {
+        let sealed = self.sealed.iter().find(|sealed| sealed.report.seq == seq);
+        sealed?.happened
     }
 
     /// How long the oldest use that is in no report has waited, in ms.
@@ -298,14 +339,14 @@ impl Reporter {
     }
 
     /// Seals a report from what was added, unless nothing was or [`UNACKNOWLEDGED_MAX`] are open:
-    /// then use stays summed by account. What exceeds [`REPORT_BYTES_MAX`] has waited as long as
-    /// before, and goes into the next: a driver seals again at once, until this answers `false` or
-    /// nothing is left.
+    /// then use stays summed by account. What exceeds [`REPORT_BYTES_MAX`] or has a later date has
+    /// waited as long as before, and goes into the next: a driver seals again at once, until this
+    /// answers `false` or nothing is left.
     pub fn seal(&mut self) -> bool {
         if self.open_since.is_none() || self.sealed.len() >= UNACKNOWLEDGED_MAX {
             return false;
         }
-        let (mut spent, usage) = self.unreported.cut();
+        let ((mut spent, usage), happened) = self.unreported.cut();
         // For `unsettled`, which looks accounts up.
         spent.sort_unstable_by(|a, b| a.account.cmp(&b.account));
         if self.unreported.is_empty() {
@@ -325,6 +366,7 @@ impl Reporter {
         planted!(report_sent_before_its_fsync, {
             self.sealed.push_back(Sealed {
                 report,
+ happened,
                 written: true,
                 handed: !self.journal,
                 sent_at: None,
@@ -333,6 +375,7 @@ impl Reporter {
         });
         self.sealed.push_back(Sealed {
             report,
+ happened,
             written: !self.journal,
             handed: !self.journal,
             sent_at: None,
@@ -344,7 +387,7 @@ impl Reporter {
     pub fn poll_journal(&mut self) -> Option<JournalRecord> {
         let sealed = self.sealed.iter_mut().find(|sealed| !sealed.handed)?;
         sealed.handed = true;
-        Some(JournalRecord::Report(sealed.report.clone()))
+        Some(JournalRecord::of_report(sealed.report.clone(), sealed.happened))
     }
 
     /// A record of the use that is in no report yet, for the journal; `None` when there is none. It
@@ -352,9 +395,7 @@ impl Reporter {
     #[must_use]
     pub fn checkpoint(&self) -> Option<JournalRecord> {
         self.open_since?;
-        let (spent, usage) = self.unreported.lines();
-        let seq = self.last_seq.next();
-        Some(JournalRecord::Checkpoint { seq, spent, usage })
+        Some(self.unreported.checkpoint(self.last_seq.next()).into())
     }
 
     /// The journal is synced up to and including this report.

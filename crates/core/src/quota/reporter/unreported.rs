@@ -1,9 +1,12 @@
 //! [`Unreported`] sums the usage that is not in a report yet, and cuts reports from it within their
 //! size limits. The parent module handles report numbers and acknowledgements.
 
-use crate::base::ids::Units;
+use super::checkpoint::Checkpoint;
+use super::quarters::Quarters;
+use crate::base::ids::{Seq, Units};
+use crate::base::time::LedgerTime;
 use crate::model::account::{AccountId, Environment, Name};
-use crate::protocol::command::{LINES_MAX, Report, SpentLine, UsageLine};
+use crate::protocol::command::{LINES_MAX, SpentLine, UsageLine};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Bound;
@@ -18,7 +21,7 @@ const LINE_BYTES: usize = 32;
 /// The lines of a report, or of a checkpoint.
 pub type Lines = (Vec<SpentLine>, Vec<UsageLine>);
 
-type MeterKey = (Environment, Name, Name, Name);
+pub(super) type MeterKey = (Environment, Name, Name, Name);
 
 /// Usage that has not been sealed into a report yet.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +29,7 @@ pub(super) struct Unreported {
     spent: Sums<AccountId, (Units, Units)>,
     /// How many of these accounts are those of single users.
     callers: usize,
-    usage: Sums<MeterKey, Units>,
+    usage: Quarters,
 }
 
 impl Unreported {
@@ -43,9 +46,8 @@ impl Unreported {
         sum.1 = sum.1.saturating_add(unleased);
     }
 
-    pub(super) fn add_usage(&mut self, line: &UsageLine) {
-        let sum = self.usage.sums.entry(meter_key(line)).or_default();
-        *sum = sum.saturating_add(line.units);
+    pub(super) fn add_usage(&mut self, line: &UsageLine, happened: Option<LedgerTime>) {
+        self.usage.add(happened, meter_key(line), line.units);
     }
 
     pub(super) fn spent(&self, account: &AccountId) -> Units {
@@ -64,22 +66,25 @@ impl Unreported {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.spent.sums.is_empty() && self.usage.sums.is_empty()
+        self.spent.is_empty() && self.usage.is_empty()
     }
 
-    /// Takes out what goes into the next report.
-    pub(super) fn cut(&mut self) -> Lines {
+    /// Takes out what goes into the next report. Its usage of meters has one date, which is also
+    /// returned.
+    pub(super) fn cut(&mut self) -> (Lines, Option<LedgerTime>) {
         let (mut spent, mut usage) = (Vec::new(), Vec::new());
         let mut room = LIST_BYTES;
         self.cut_spent(&mut room, &mut spent);
         room = room.saturating_add(LIST_BYTES);
-        while usage.len() < LINES_MAX
-            && let Some((key, units)) = self.usage.take_next(&mut room, meter_bytes)
-        {
-            usage.push(usage_line(key, units));
-        }
+        let happened = self.usage.take_oldest(|sums| {
+            while usage.len() < LINES_MAX
+                && let Some((key, units)) = sums.take_next(&mut room, meter_bytes)
+            {
+                usage.push(usage_line(key, units));
+            }
+        });
         self.cut_spent(&mut room, &mut spent);
-        (spent, usage)
+        ((spent, usage), happened)
     }
 
     fn cut_spent(&mut self, room: &mut usize, spent: &mut Vec<SpentLine>) {
@@ -92,24 +97,25 @@ impl Unreported {
         }
     }
 
-    /// Every line, for a checkpoint.
-    pub(super) fn lines(&self) -> Lines {
-        let spent = self.spent.sums.iter();
-        let usage = self.usage.sums.iter();
-        (
-            spent
+    /// A copy of every line. `seq` is the number of the next report.
+    pub(super) fn checkpoint(&self, seq: Seq) -> Checkpoint {
+        let spent = self.spent.iter();
+        let usage = self.usage.iter();
+        Checkpoint {
+            seq,
+            spent: spent
                 .map(|(account, units)| spent_line(account.clone(), *units))
                 .collect(),
-            usage
-                .map(|(key, units)| usage_line(key.clone(), *units))
+            usage: usage
+                .map(|(date, key, units)| (date, usage_line(key.clone(), units)))
                 .collect(),
-        )
+        }
     }
 }
 
 /// Sums that are taken out in turn.
 #[derive(Clone, Debug)]
-struct Sums<K, V> {
+pub(super) struct Sums<K, V> {
     sums: BTreeMap<K, V>,
     /// The last key taken out: the next one comes after it, so that what sorts late is not reported
     /// late.
@@ -125,7 +131,26 @@ impl<K, V> Default for Sums<K, V> {
     }
 }
 
+impl<K: Ord> Sums<K, Units> {
+    pub(super) fn add(&mut self, key: K, units: Units) {
+        let sum = self.sums.entry(key).or_default();
+        *sum = sum.saturating_add(units);
+    }
+}
+
 impl<K: Ord + Clone, V> Sums<K, V> {
+    pub(super) fn len(&self) -> usize {
+        self.sums.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.sums.is_empty()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.sums.iter()
+    }
+
     /// The next sum, if its line fits the room in bytes that is left.
     fn take_next(&mut self, room: &mut usize, name_bytes: impl Fn(&K) -> usize) -> Option<(K, V)> {
         let after = match &self.last {
@@ -141,38 +166,7 @@ impl<K: Ord + Clone, V> Sums<K, V> {
     }
 }
 
-/// What a checkpoint says that the report sealed after it does not: it was in a report still to
-/// come.
-///
-/// A checkpoint says no more than what was used then, and what was used is in reports or still
-/// open. So what is left here was used, and is in no report up to this one: it may become the next.
-#[must_use]
-pub fn left_of_checkpoint((spent, usage): Lines, report: &Report) -> Lines {
-    let reported = |line: &SpentLine| (line.account.clone(), (line.leased, line.unleased));
-    let by_account: BTreeMap<_, _> = report.spent.iter().map(reported).collect();
-    let by_meter: BTreeMap<_, _> = report
-        .usage
-        .iter()
-        .map(|line| (meter_key(line), line.units))
-        .collect();
-    let spent = spent.into_iter().filter_map(|line| {
-        let (leased, unleased) = by_account.get(&line.account).copied().unwrap_or_default();
-        let left = SpentLine {
-            leased: line.leased.saturating_sub(leased),
-            unleased: line.unleased.saturating_sub(unleased),
-            ..line
-        };
-        (left.leased > 0 || left.unleased > 0).then_some(left)
-    });
-    let usage = usage.into_iter().filter_map(|line| {
-        let reported = by_meter.get(&meter_key(&line)).copied().unwrap_or_default();
-        let units = line.units.saturating_sub(reported);
-        (units > 0).then_some(UsageLine { units, ..line })
-    });
-    (spent.collect(), usage.collect())
-}
-
-fn meter_key(line: &UsageLine) -> MeterKey {
+pub(super) fn meter_key(line: &UsageLine) -> MeterKey {
     (
         line.environment,
         line.license.clone(),

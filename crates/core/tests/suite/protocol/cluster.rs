@@ -676,11 +676,12 @@ fn recorded(records: &[JournalRecord]) -> Units {
     let mut checkpoint = (0, 0);
     for record in records {
         match record {
-            JournalRecord::Report(report) => {
+            JournalRecord::Report(report) | JournalRecord::DatedReport(report, _) => {
                 sum += units(&report.spent);
                 last = report.seq.0;
             }
             JournalRecord::Checkpoint { seq, spent, .. } => checkpoint = (seq.0, units(spent)),
+            JournalRecord::DatedCheckpoint(dated) => checkpoint = (dated.seq.0, units(&dated.spent)),
             JournalRecord::Acknowledged(_) => {}
         }
     }

@@ -7,11 +7,14 @@
 //! identity. `session.rs` and `reports.rs` of the driver decide what is written when.
 
 mod files;
+mod kept;
 pub(super) mod writer;
+
+pub use kept::Kept;
+pub(crate) use kept::entries_of;
 
 use files::{open_file, sync_folder};
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -19,15 +22,13 @@ use tollgate_core::account::Name;
 use tollgate_core::cluster_info::{ClusterId, MemberList};
 use tollgate_core::command::{Report, SpentLine, UsageLine};
 use tollgate_core::ids::{Incarnation, Nonce, Seq, SessionId};
-use tollgate_core::reporter::{JournalRecord, left_of_checkpoint};
-use tollgate_core::tagged::Advisory;
+use tollgate_core::protocol::report_date::ReportDate;
+use tollgate_core::tagged::{Advisory, Tagged};
 use tollgate_wire::codec::{self, DecodeError, EncodeError};
 use tollgate_wire::record::{self, RecordReadError, RecordReader, RecordTooLong};
 
 /// The file is compacted when it is larger than this and twice the size of what it must keep.
 pub(crate) const CUT_BYTES: u64 = 1024 * 1024;
-/// The lines in one part of a checkpoint. A part stays far below the largest record.
-const LINES_PER_PART: usize = 4096;
 /// The most memory that decoding one entry may allocate.
 const BUDGET: usize = codec::budget(record::RECORD_MAX);
 
@@ -72,6 +73,23 @@ pub enum JournalEntry {
     Closed,
     /// The cluster of everything that follows. It is written from cluster version 2 on.
     Cluster(Advisory<KnownCluster>),
+    /// A sealed report with the time at which its usage happened. It is written from cluster version
+    /// 3 on.
+    DatedReport(Report, Tagged<ReportDate>),
+    /// A part of a checkpoint whose usage has a date. It is written from cluster version 3 on, and
+    /// is numbered together with the undated parts.
+    DatedCheckpoint {
+        /// The number of the next report.
+        seq: Seq,
+        /// The index of this part.
+        part: u32,
+        /// The number of parts.
+        parts: u32,
+        /// The usage of meters.
+        usage: Vec<UsageLine>,
+        /// When that usage happened.
+        date: Tagged<ReportDate>,
+    },
 }
 
 /// What an edge remembers about its cluster across restarts.
@@ -146,168 +164,6 @@ pub enum JournalError {
     /// An entry is too long for one record.
     #[error("journal: {0}")]
     TooLong(#[from] RecordTooLong),
-}
-
-/// The contents of a journal that are still needed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Kept {
-    /// The last start number.
-    pub nonce: Nonce,
-    /// The session, once one was opened.
-    pub session: Option<(SessionId, Incarnation)>,
-    /// The ledger has applied all reports up to this number.
-    pub acknowledged: Seq,
-    /// Sealed reports after that, in order.
-    pub reports: VecDeque<Report>,
-    /// The last complete checkpoint, minus the usage in later reports.
-    pub checkpoint: Option<(Seq, Vec<SpentLine>, Vec<UsageLine>)>,
-    /// The cluster, once it has had an id. It outlasts sessions.
-    pub cluster: Option<KnownCluster>,
-    partial: Option<Partial>,
-}
-
-/// A checkpoint whose parts are not all there.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Partial {
-    seq: Seq,
-    /// The part that comes next, and how many there are.
-    next: u32,
-    parts: u32,
-    spent: Vec<SpentLine>,
-    usage: Vec<UsageLine>,
-}
-
-impl Kept {
-    /// Drops the session and its usage.
-    fn clear_session(&mut self) {
-        *self = Self {
-            nonce: self.nonce,
-            cluster: self.cluster.take(),
-            ..Self::default()
-        };
-    }
-
-    fn take(&mut self, entry: JournalEntry) {
-        match entry {
-            JournalEntry::Head { .. } => {}
-            JournalEntry::Start(nonce) => self.nonce = self.nonce.max(nonce),
-            JournalEntry::Session {
-                session,
-                incarnation,
-            } => {
-                if self.session != Some((session, incarnation)) {
-                    self.clear_session();
-                    self.session = Some((session, incarnation));
-                }
-            }
-            JournalEntry::Closed => self.clear_session(),
-            JournalEntry::Cluster(Advisory(cluster)) => self.cluster = Some(cluster),
-            JournalEntry::Report(report) => {
-                // Usage from the previous checkpoint that this report lacks belongs to the next
-                // report.
-                self.checkpoint = self
-                    .checkpoint
-                    .take()
-                    .filter(|(seq, ..)| *seq == report.seq)
-                    .map(|(seq, spent, usage)| {
-                        let (spent, usage) = left_of_checkpoint((spent, usage), &report);
-                        (seq.next(), spent, usage)
-                    })
-                    .filter(|(_, spent, usage)| !(spent.is_empty() && usage.is_empty()));
-                self.reports.push_back(report);
-            }
-            JournalEntry::Acknowledged(seq) => {
-                self.acknowledged = self.acknowledged.max(seq);
-                let acknowledged = self.acknowledged;
-                self.reports.retain(|report| report.seq > acknowledged);
-            }
-            JournalEntry::Checkpoint {
-                seq,
-                part: next,
-                parts,
-                spent,
-                usage,
-            } => {
-                self.take_part(Partial {
-                    seq,
-                    next,
-                    parts,
-                    spent,
-                    usage,
-                });
-            }
-        }
-    }
-
-    fn take_part(&mut self, mut part: Partial) {
-        match self.partial.take() {
-            Some(mut all)
-                if (all.seq, all.next, all.parts) == (part.seq, part.next, part.parts) =>
-            {
-                all.spent.append(&mut part.spent);
-                all.usage.append(&mut part.usage);
-                part = Partial {
-                    next: part.next,
-                    ..all
-                };
-            }
-            _ if part.next == 0 => {}
-            _ => return,
-        }
-        part.next += 1;
-        if part.next >= part.parts {
-            self.checkpoint = Some((part.seq, part.spent, part.usage));
-        } else {
-            self.partial = Some(part);
-        }
-    }
-
-    /// The contents in the form that `Reporter::resume` takes.
-    #[must_use]
-    pub fn records(&self) -> Vec<JournalRecord> {
-        let mut records = vec![JournalRecord::Acknowledged(self.acknowledged)];
-        records.extend(self.reports.iter().cloned().map(JournalRecord::Report));
-        if let Some((seq, spent, usage)) = self.checkpoint.clone() {
-            records.push(JournalRecord::Checkpoint { seq, spent, usage });
-        }
-        records
-    }
-
-    /// The contents as journal entries.
-    fn entries(&self) -> Vec<JournalEntry> {
-        let mut entries = vec![JournalEntry::Start(self.nonce)];
-        let cluster = self.cluster.clone().map(Advisory);
-        entries.extend(cluster.map(JournalEntry::Cluster));
-        if let Some((session, incarnation)) = self.session {
-            entries.push(JournalEntry::Session {
-                session,
-                incarnation,
-            });
-        }
-        entries.extend(self.records().into_iter().flat_map(entries_of));
-        entries
-    }
-}
-
-/// The entries for a record of the reporter: one, or the parts of a checkpoint.
-pub(crate) fn entries_of(record: JournalRecord) -> Vec<JournalEntry> {
-    let (seq, spent, usage) = match record {
-        JournalRecord::Report(report) => return vec![JournalEntry::Report(report)],
-        JournalRecord::Acknowledged(seq) => return vec![JournalEntry::Acknowledged(seq)],
-        JournalRecord::Checkpoint { seq, spent, usage } => (seq, spent, usage),
-    };
-    let chunks = spent.len().max(usage.len()).div_ceil(LINES_PER_PART).max(1);
-    let parts = u32::try_from(chunks).unwrap_or(u32::MAX);
-    let mut spent = spent.into_iter();
-    let mut usage = usage.into_iter();
-    let part_of = |part| JournalEntry::Checkpoint {
-        seq,
-        part,
-        parts,
-        spent: spent.by_ref().take(LINES_PER_PART).collect(),
-        usage: usage.by_ref().take(LINES_PER_PART).collect(),
-    };
-    (0..parts).map(part_of).collect()
 }
 
 /// An open, locked journal file.

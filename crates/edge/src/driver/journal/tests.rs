@@ -1,10 +1,14 @@
 //! Tests of what a journal recovers after each kind of shutdown or crash.
 
+use super::kept::LINES_PER_PART;
 use super::*;
 use std::io::{Read, Seek, SeekFrom};
 use tempfile::TempDir;
 use tollgate_core::account::AccountId;
 use tollgate_core::ids::Boot;
+use tollgate_core::account::Environment;
+use tollgate_core::reporter::{JournalRecord, Reporter};
+use tollgate_core::time::{LedgerTime, Mono};
 
 fn name(text: &str) -> Name {
     Name::new(text).unwrap()
@@ -298,4 +302,38 @@ fn the_cluster_keeps_its_bytes_and_outlasts_sessions_and_compaction() {
     journal.put_aside().unwrap();
     drop(journal);
     assert_eq!(open().kept().cluster, Some(cluster));
+}
+
+#[test]
+fn dates_outlast_a_crash_and_a_compaction() {
+    let line = |key: usize| UsageLine {
+        environment: Environment::Live,
+        license: name("acme-free"),
+        key: name(&format!("k{key}")),
+        meter: name("requests"),
+        units: 2,
+    };
+    let hour = |hour: u64| Some(LedgerTime(hour * 3_600_000));
+    let mut reporter = Reporter::new(SessionId(7), Boot(1), true);
+    reporter.add_usage_at(Mono(0), &line(0), hour(1));
+    assert!(reporter.seal());
+    reporter.add_usage(Mono(0), &line(0));
+    reporter.add_usage_at(Mono(0), &line(0), hour(2));
+    for key in 0..=LINES_PER_PART {
+        reporter.add_usage_at(Mono(0), &line(key), hour(3));
+    }
+    let records = [
+        JournalRecord::Acknowledged(Seq(0)),
+        reporter.poll_journal().unwrap(),
+        reporter.checkpoint().unwrap(),
+    ];
+    let mut entries = vec![session()];
+    entries.extend(records.iter().cloned().flat_map(entries_of));
+    let folder = tempfile::tempdir().unwrap();
+    open(&folder).unwrap().append(&entries).unwrap();
+    let mut journal = open(&folder).unwrap();
+    assert_eq!(journal.kept().records(), records);
+    journal.cut().unwrap();
+    drop(journal);
+    assert_eq!(open(&folder).unwrap().kept().records(), records);
 }

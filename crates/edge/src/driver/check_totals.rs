@@ -1,0 +1,95 @@
+//! Tells every node how many checks the edge has allowed and refused, for the admin API's view of
+//! the traffic. It reads the counters that checks keep anyway, so it adds nothing to a check.
+
+use super::{Driver, Mono, Stream};
+use crate::cache::counts::CheckCounts;
+use std::collections::BTreeMap;
+use tollgate_core::account::Name;
+use tollgate_core::ids::NodeId;
+use tollgate_core::message::EdgeMessage;
+use tollgate_core::protocol::traffic::{CheckTotals, TRAFFIC_INTERVAL_MS};
+use tollgate_core::tagged::Advisory;
+use tollgate_core::version::EDGE_PROTOCOL_3;
+
+/// What each node has been told about checks.
+#[derive(Default)]
+pub(super) struct ToldChecks {
+    looked_at: Mono,
+    nodes: BTreeMap<NodeId, Told>,
+}
+
+struct Told {
+    /// The counts when the connection began.
+    start: CheckCounts,
+    /// The counts when the last message was sent.
+    sent: CheckCounts,
+}
+
+impl ToldChecks {
+    /// Begins to count for a new connection.
+    pub(super) fn handle_up(&mut self, node: NodeId, start: CheckCounts) {
+        self.nodes.insert(node, Told { start, sent: start });
+    }
+}
+
+fn totals_since(start: &CheckCounts, counts: &CheckCounts) -> CheckTotals {
+    let mut totals = CheckTotals::default();
+    for (reason, count) in counts.iter() {
+        let count = count.saturating_sub(start.of(reason));
+        if reason.verdict().is_allowed() {
+            totals.allowed = totals.allowed.saturating_add(count);
+        } else if count > 0
+            && let Ok(reason) = Name::new(reason.as_str())
+        {
+            totals.refused.insert(reason, count);
+        }
+    }
+    totals
+}
+
+impl Driver {
+    /// Sends the counts to the nodes that lack some, if the interval has passed.
+    pub(super) fn tell_checks(&mut self, now: Mono) {
+        let (told, nodes) = (&mut self.told_checks, &mut self.nodes);
+        if now.since_ms(told.looked_at) < TRAFFIC_INTERVAL_MS {
+            return;
+        }
+        told.looked_at = now;
+        told.nodes
+            .retain(|node, _| nodes.protocol(*node) >= Some(EDGE_PROTOCOL_3));
+        let counts = self.cache.counts.totals();
+        for (node, told) in &mut told.nodes {
+            if told.sent == counts {
+                continue;
+            }
+            let message = EdgeMessage::Traffic(Advisory(totals_since(&told.start, &counts)));
+            if nodes.send(*node, Stream::Control, message) {
+                told.sent = counts;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::Reason;
+    use crate::cache::counts::Counts;
+    use tollgate_core::protocol::traffic::REASONS_MAX;
+
+    #[test]
+    fn every_check_since_the_connection_began_is_counted() {
+        let counts = Counts::new();
+        counts.enter().leave(Reason::Ok);
+        counts.enter().leave(Reason::RateLimited);
+        let start = counts.totals();
+        for reason in Reason::ALL {
+            counts.enter().leave(*reason);
+        }
+        let totals = totals_since(&start, &counts.totals());
+        assert_eq!(totals.allowed, 4, "ok, overage, shadow and emergency");
+        assert_eq!(totals.refused.len(), Reason::ALL.len() - 4);
+        assert!(totals.refused.values().all(|count| *count == 1));
+        assert!(totals.refused.len() <= REASONS_MAX);
+    }
+}
