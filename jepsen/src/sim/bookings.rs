@@ -39,7 +39,12 @@ impl Bookings {
     }
 
     /// A report is applied for the first time, at ledger time `now`.
-    pub(super) fn report(&mut self, lines: &[UsageLine], date: Option<LedgerTime>, now: LedgerTime) {
+    pub(super) fn report(
+        &mut self,
+        lines: &[UsageLine],
+        date: Option<LedgerTime>,
+        now: LedgerTime,
+    ) {
         for line in lines {
             add(&mut self.reported, line, date);
             add(&mut self.expected, line, Some(date.unwrap_or(now).min(now)));
@@ -69,7 +74,9 @@ impl Bookings {
             let of = catalog::counted(&key.license, &key.meter);
             *booked.entry((of, Some(kept_as(key.hour)))).or_default() += units;
         }
-        let text = || format!("by customer, meter and hour, {expected:?} was expected and {booked:?} booked");
+        let text = || {
+            format!("by customer, meter and hour, {expected:?} was expected and {booked:?} booked")
+        };
         (booked != expected).then(text)
     }
 }

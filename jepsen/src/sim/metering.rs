@@ -73,7 +73,9 @@ impl World {
         let edge = &mut self.edges[number];
         let mono = edge.mono(self.now);
         // Runs with the licensing model are at cluster version 3, and the others at version 1.
-        let happened = edge.usage_date(self.now).filter(|_| self.scenario.licensing);
+        let happened = edge
+            .usage_date(self.now)
+            .filter(|_| self.scenario.licensing);
         let (Some(lessee), Some(reporter)) = (&edge.lessee, &mut edge.reporter) else {
             return;
         };
@@ -92,7 +94,7 @@ impl World {
                 units,
             };
             reporter.add_usage_at(mono, &line, happened);
- self.truth.naive.bookings.collect(&line, happened);
+            self.truth.naive.bookings.collect(&line, happened);
         }
     }
 
@@ -150,7 +152,9 @@ impl World {
         edge.journal.sync(records);
         let written = edge.journal.records.iter().take(records).rev();
         let newest = written.into_iter().find_map(|record| match record {
-            JournalRecord::Report(report) | JournalRecord::DatedReport(report, _) => Some(report.seq),
+            JournalRecord::Report(report) | JournalRecord::DatedReport(report, _) => {
+                Some(report.seq)
+            }
             _ => None,
         });
         if let (Some(seq), Some(reporter)) = (newest, &mut edge.reporter) {
@@ -178,7 +182,11 @@ impl World {
             edge.last_sent = Some(report.seq);
             let to = edge.report_to;
             self.truth.report_sent(&report);
-            self.send(Actor::Edge(number), Actor::Node(to), Wire::Report(report, date));
+            self.send(
+                Actor::Edge(number),
+                Actor::Node(to),
+                Wire::Report(report, date),
+            );
         }
     }
 

@@ -164,7 +164,9 @@ impl Naive {
                 Command::Assign(c) => Some(Reply::Assign(self.assign(c))),
                 Command::Position(c) => Some(Reply::Position(self.position(c))),
                 Command::Report(c) => Some(Reply::Report(self.report(c, None))),
-                Command::DatedReport(c, date) => Some(Reply::Report(self.report(c, Some(date.happened)))),
+                Command::DatedReport(c, date) => {
+                    Some(Reply::Report(self.report(c, Some(date.happened))))
+                }
                 Command::CloseSession(c) => Some(Reply::CloseSession(self.close(c))),
                 Command::Tick => {
                     self.close_windows();

@@ -15,8 +15,6 @@ use super::world::{Event, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tollgate_core::catalog::Refusal;
-use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::tagged::Tagged;
 use tollgate_core::command::{
     AssignReply, CloseSession, Command, OpenNode, OpenNodeReply, Reply, ReportReply,
 };
@@ -28,6 +26,8 @@ use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::message::{LeaseAnswer, SessionAnswer};
 use tollgate_core::placement::{self, Released};
+use tollgate_core::protocol::report_date::ReportDate;
+use tollgate_core::tagged::Tagged;
 use tollgate_core::time::{LedgerTime, Mono};
 
 /// Pause between two looks of an issuer at its accounts.

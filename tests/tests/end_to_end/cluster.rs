@@ -147,6 +147,10 @@ impl Cluster {
         self.address(8081)
     }
 
+    pub(crate) fn admin_address(&self, node: usize) -> SocketAddr {
+        self.address(7200 + node)
+    }
+
     pub(crate) fn metrics_address(&self, node: usize) -> SocketAddr {
         self.address(7300 + node)
     }

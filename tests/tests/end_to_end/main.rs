@@ -13,6 +13,7 @@
 )]
 
 mod badinput;
+mod business;
 mod cluster;
 mod crashes;
 mod guarding;

@@ -18,8 +18,8 @@ use crate::model::terms::CallerTerms;
 use crate::protocol::command::{ManyNetworks, Report, ReportReply};
 use crate::protocol::estimates::{EstimateAsks, Estimates};
 use crate::protocol::report_date::ReportDate;
-use crate::protocol::traffic::CheckTotals;
 use crate::protocol::seats::{SeatAnswers, SeatAsks};
+use crate::protocol::traffic::CheckTotals;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

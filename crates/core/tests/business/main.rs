@@ -5,3 +5,5 @@
     clippy::panic,
     reason = "helpers of tests, which clippy does not see as such"
 )]
+
+mod dated_reports;

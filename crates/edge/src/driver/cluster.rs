@@ -279,7 +279,7 @@ mod tests {
                 older_than_id,
                 confirmed: true,
                 members: MemberList::default(),
- version: 0,
+                version: 0,
             });
             let own = Identity {
                 incarnation: Incarnation(1),

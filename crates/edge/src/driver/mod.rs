@@ -254,7 +254,7 @@ impl Driver {
             ledger_clock: LedgerClock::default(),
             denials: VecDeque::new(),
             traffic: TrafficCounts::default(),
- told_checks: ToldChecks::default(),
+            told_checks: ToldChecks::default(),
             schedule: FlushSchedule::new(journal_interval_ms),
             kept_alive_at: Mono(0),
             wanted_at: Mono(0),
@@ -520,7 +520,7 @@ impl Driver {
             self.deactivate_idle(now);
             self.let_go(now);
             self.update_links(now);
- self.tell_checks(now);
+            self.tell_checks(now);
             self.publish(now);
             if self.schedule.handle_pass(now, clock::now()) {
                 self.reports.checkpoint_due(now);

@@ -15,8 +15,8 @@ use tollgate_core::command::ReportReply;
 use tollgate_core::ids::{NodeId, Seq, Units};
 use tollgate_core::lessee::{Cell, Fate};
 use tollgate_core::message::{EdgeMessage, SessionAnswer};
-use tollgate_core::reporter::{Event, JournalRecord, Reporter};
 use tollgate_core::protocol::report_date::ReportDate;
+use tollgate_core::reporter::{Event, JournalRecord, Reporter};
 use tollgate_core::tagged::Tagged;
 use tollgate_core::version::{CLUSTER_VERSION_3, EDGE_PROTOCOL_3};
 

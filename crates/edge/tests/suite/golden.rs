@@ -40,7 +40,9 @@ fn entries() -> Vec<JournalEntry> {
         spent: spent.clone(),
         usage: usage.clone(),
     };
-    let date = Tagged(ReportDate { happened: LedgerTime(1_797_000_000_000) });
+    let date = Tagged(ReportDate {
+        happened: LedgerTime(1_797_000_000_000),
+    });
     vec![
         JournalEntry::Head {
             cluster: name("eu-1"),
@@ -69,7 +71,13 @@ fn entries() -> Vec<JournalEntry> {
             },
         )),
         JournalEntry::DatedReport(report, date.clone()),
-        JournalEntry::DatedCheckpoint { seq, part: 2, parts: 3, usage, date },
+        JournalEntry::DatedCheckpoint {
+            seq,
+            part: 2,
+            parts: 3,
+            usage,
+            date,
+        },
     ]
 }
 

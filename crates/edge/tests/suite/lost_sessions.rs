@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use tollgate_core::account::{AccountId, Per};
 use tollgate_core::command::{Command, Report, SpentLine};
-use tollgate_core::reporter::Checkpoint;
 use tollgate_core::ids::{Boot, Incarnation, Nonce, Seq, SessionId, Units};
+use tollgate_core::reporter::Checkpoint;
 use tollgate_edge::internals::{Journal, JournalEntry};
 use tollgate_edge::{Edge, SessionState};
 
@@ -73,7 +73,10 @@ async fn goes_on_in_a_new_one(world: &World, lost: SessionId) {
     let held = open_journal(&world.home.path().join(format!("journal.lost-{lost}")));
     assert_eq!(held.kept().session.map(|(session, _)| session), Some(lost));
     assert_eq!(held.kept().reports[0].spent, spent(9));
-    assert_eq!(held.kept().checkpoint, Some(Checkpoint::undated(Seq(2), (spent(4), Vec::new()))));
+    assert_eq!(
+        held.kept().checkpoint,
+        Some(Checkpoint::undated(Seq(2), (spent(4), Vec::new())))
+    );
     allow(&edge, &key, 5).await;
     let left = edge.close(DEADLINE).await;
     assert!(left.is_nothing(), "{left:?}");

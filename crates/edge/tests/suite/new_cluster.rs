@@ -78,7 +78,11 @@ async fn is_replaced_under_a_running_edge(id: ClusterId, incarnation: Incarnatio
     let aside = Journal::open(&aside, &name("c"), &name("e")).unwrap();
     let kept = aside.kept();
     let reported = kept.reports.iter().flat_map(|report| &report.usage);
-    let unreported = kept.checkpoint.iter().flat_map(|kept| &kept.usage).map(|(_, line)| line);
+    let unreported = kept
+        .checkpoint
+        .iter()
+        .flat_map(|kept| &kept.usage)
+        .map(|(_, line)| line);
     let units: u64 = reported.chain(unreported).map(|line| line.units).sum();
     assert_eq!(units, 51, "the old usage is kept for the operator");
 }

@@ -159,7 +159,7 @@ impl World {
                 older_than_id: true,
                 confirmed: true,
                 members: MemberList::default(),
- version: 0,
+                version: 0,
             },
             keys: 0,
             questions: BTreeSet::new(),

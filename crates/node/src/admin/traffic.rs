@@ -19,7 +19,9 @@ use utoipa_axum::routes;
 
 /// The routes of this module, all of which only read.
 pub(super) fn routes() -> Routes {
-    Routes::new().routes(routes!(traffic)).routes(routes!(edges))
+    Routes::new()
+        .routes(routes!(traffic))
+        .routes(routes!(edges))
 }
 
 /// Show the allowed and refused checks of the last hour
@@ -64,7 +66,10 @@ async fn edges(
 ) -> Result<Json<Value>, Problem> {
     let limit = page_limit(query.limit)?;
     let expected = "a session number, as returned in `next` of the previous page";
-    let cursor = |text: &str| text.parse().map_err(|_| problem::field("after", text, expected));
+    let cursor = |text: &str| {
+        text.parse()
+            .map_err(|_| problem::field("after", text, expected))
+    };
     let after: Option<u64> = query.after.as_deref().map(cursor).transpose()?;
     let service = state.serving.borrow().clone();
     let row = |id: SessionId, session: &Session| {

@@ -255,8 +255,8 @@ impl Starting {
             fatal: fatal.clone(),
             counts: ServiceCounts::default(),
             limiter: Mutex::new(ConnectionLimiter::new(EDGES_MAX)),
- sessions: Mutex::default(),
- traffic: Mutex::new(TrafficHistory::new(crate::base::clock::wall())),
+            sessions: Mutex::default(),
+            traffic: Mutex::new(TrafficHistory::new(crate::base::clock::wall())),
         })));
         parts.spawn(restart::hand_over_saved_buckets(state.clone()));
         let buckets = task.run_and_hand_over(consensus.clone(), inputs, fatal.clone());

@@ -34,7 +34,11 @@ pub(crate) async fn run(
         let (is_ready, entry, version) = {
             let ledger = ledger.read();
             let is_ready = ledger.node_boot(node) >= Some(boot) && !ledger.needs_cluster_id();
-            (is_ready, ledger.cluster_id().cloned(), ledger.cluster_version())
+            (
+                is_ready,
+                ledger.cluster_id().cloned(),
+                ledger.cluster_version(),
+            )
         };
         let id = entry.as_ref().map(|entry| entry.id);
         // The index is read first, so that a list is never older than its index says.
@@ -54,7 +58,7 @@ pub(crate) async fn run(
                 older_than_id: entry.is_some_and(|entry| entry.older_than_id),
                 confirmed: false,
                 members: MemberList { index, nodes },
- version,
+                version,
             }));
         }
         tokio::select! {

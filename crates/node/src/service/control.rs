@@ -16,8 +16,8 @@ use tollgate_core::command::{Command, OpenSession, OpenSessionReply, Reply};
 use tollgate_core::ids::{Boot, Nonce, Revision, SessionId};
 use tollgate_core::ledger::EdgeBoot;
 use tollgate_core::message::{EdgeMessage, Hello, NodeMessage, Sender};
-use tollgate_core::time::Received;
 use tollgate_core::protocol::traffic::{CheckTotals, REASONS_MAX};
+use tollgate_core::time::Received;
 use tollgate_core::version::agree_edge_protocol;
 use tollgate_wire::codec;
 use tollgate_wire::frame::Class;
@@ -96,7 +96,11 @@ pub(super) async fn serve(
 }
 
 /// Adds the checks that the edge has answered since its `last` message to the node's history.
-fn count_checks(contact: &Contact, last: &mut CheckTotals, totals: CheckTotals) -> Result<(), Violation> {
+fn count_checks(
+    contact: &Contact,
+    last: &mut CheckTotals,
+    totals: CheckTotals,
+) -> Result<(), Violation> {
     let found = totals.refused.len();
     if found > REASONS_MAX {
         return Err(Violation::Protocol(format!(

@@ -28,7 +28,6 @@ use crate::raft::consensus::Proposer;
 use crate::raft::members::MEMBERS_MAX;
 use limiter::ConnectionLimiter;
 use std::collections::BTreeMap;
-use traffic::TrafficHistory;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -37,6 +36,7 @@ use tollgate_core::account::Name;
 use tollgate_core::cluster_info::ClusterInfo;
 use tollgate_core::ids::{Boot, NodeId, SessionId};
 use tollgate_wire::quic::{CONNECTIONS_MAX, Connection};
+use traffic::TrafficHistory;
 
 /// Holds the service once this start of the node has its boot number, and `None` until then.
 pub(crate) type Serving = watch::Receiver<Option<Arc<Service>>>;
@@ -105,7 +105,9 @@ impl Service {
     /// The protocol version of a session's newest connection, or `None` if it has none.
     pub(crate) fn protocol_of(&self, session: SessionId) -> Option<u16> {
         let sessions = self.sessions();
-        let newest = sessions.range((session, 0)..=(session, u64::MAX)).next_back();
+        let newest = sessions
+            .range((session, 0)..=(session, u64::MAX))
+            .next_back();
         newest.map(|(_, protocol)| *protocol)
     }
 

@@ -18,10 +18,10 @@ use std::time::Duration;
 use tollgate_core::command::{CloseSession, Command, Reply, Report, ReportReply};
 use tollgate_core::ids::SessionId;
 use tollgate_core::message::{EdgeMessage, NodeMessage, SessionAnswer};
-use tollgate_core::reporter::PATIENCE_MS;
-use tollgate_core::time::Mono;
 use tollgate_core::protocol::report_date::ReportDate;
+use tollgate_core::reporter::PATIENCE_MS;
 use tollgate_core::tagged::Tagged;
+use tollgate_core::time::Mono;
 use tollgate_core::version::CLUSTER_VERSION_3;
 use tollgate_wire::quic::Framed;
 
@@ -41,7 +41,13 @@ pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), 
                 settle(contact, report, None, patience(clock::mono(), answered_at)).await?
             }
             EdgeMessage::DatedReport(report, date) => {
-                settle(contact, report, Some(date), patience(clock::mono(), answered_at)).await?
+                settle(
+                    contact,
+                    report,
+                    Some(date),
+                    patience(clock::mono(), answered_at),
+                )
+                .await?
             }
             EdgeMessage::CloseSession { last_seq } => {
                 let Bound { boot, session } = contact.bound().await?;

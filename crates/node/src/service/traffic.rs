@@ -45,7 +45,10 @@ impl TrafficHistory {
         let earlier_ms = TRAFFIC_INTERVAL_MS.saturating_sub(now.0 % STEP_MS);
         let split = |count: u64| {
             let earlier = count.saturating_mul(earlier_ms) / TRAFFIC_INTERVAL_MS;
-            [(current.saturating_sub(1), earlier), (current, count - earlier)]
+            [
+                (current.saturating_sub(1), earlier),
+                (current, count - earlier),
+            ]
         };
         for (number, count) in split(totals.allowed.saturating_sub(before.allowed)) {
             let step = self.steps.entry(number).or_default();
@@ -54,7 +57,11 @@ impl TrafficHistory {
         for (reason, total) in &totals.refused {
             let known = before.refused.get(reason).copied().unwrap_or(0);
             for (number, count) in split(total.saturating_sub(known)) {
-                add_refused(self.steps.entry(number).or_default(), reason.as_str(), count);
+                add_refused(
+                    self.steps.entry(number).or_default(),
+                    reason.as_str(),
+                    count,
+                );
             }
         }
     }
@@ -69,7 +76,9 @@ impl TrafficHistory {
         Traffic {
             step_ms: STEP_MS,
             since_ms: self.since.0,
-            steps: (current.saturating_sub(STEPS - 1)..=current).map(step).collect(),
+            steps: (current.saturating_sub(STEPS - 1)..=current)
+                .map(step)
+                .collect(),
         }
     }
 }
@@ -128,6 +137,9 @@ mod tests {
             history.add(now, &none, &totals(0, &format!("reason-{number}"), 1));
         }
         let step = history.last_hour(now).steps.pop().unwrap();
-        assert_eq!((step.refused, step.refused_by_reason.len()), (100, REASONS_MAX));
+        assert_eq!(
+            (step.refused, step.refused_by_reason.len()),
+            (100, REASONS_MAX)
+        );
     }
 }

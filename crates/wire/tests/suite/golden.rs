@@ -566,7 +566,7 @@ fn commands() -> Vec<Command> {
         Command::Seats(crate::golden_seats::asks()),
         Command::ManyNetworks(many_networks()),
         crate::golden_losses::command(),
- Command::DatedReport(report(), crate::golden_edge_usage::date()),
+        Command::DatedReport(report(), crate::golden_edge_usage::date()),
     ]
 }
 
@@ -634,8 +634,8 @@ fn what_edges_send() {
             EdgeMessage::Seats(crate::golden_seats::asks()),
             EdgeMessage::ManyNetworks(many_networks()),
             EdgeMessage::Estimates(crate::golden_estimates::asks()),
- EdgeMessage::DatedReport(report(), crate::golden_edge_usage::date()),
- EdgeMessage::Traffic(crate::golden_edge_usage::totals()),
+            EdgeMessage::DatedReport(report(), crate::golden_edge_usage::date()),
+            EdgeMessage::Traffic(crate::golden_edge_usage::totals()),
         ],
     );
 }

@@ -366,7 +366,7 @@ impl Reporter {
         planted!(report_sent_before_its_fsync, {
             self.sealed.push_back(Sealed {
                 report,
- happened,
+                happened,
                 written: true,
                 handed: !self.journal,
                 sent_at: None,
@@ -375,7 +375,7 @@ impl Reporter {
         });
         self.sealed.push_back(Sealed {
             report,
- happened,
+            happened,
             written: !self.journal,
             handed: !self.journal,
             sent_at: None,
@@ -387,7 +387,10 @@ impl Reporter {
     pub fn poll_journal(&mut self) -> Option<JournalRecord> {
         let sealed = self.sealed.iter_mut().find(|sealed| !sealed.handed)?;
         sealed.handed = true;
-        Some(JournalRecord::of_report(sealed.report.clone(), sealed.happened))
+        Some(JournalRecord::of_report(
+            sealed.report.clone(),
+            sealed.happened,
+        ))
     }
 
     /// A record of the use that is in no report yet, for the journal; `None` when there is none. It

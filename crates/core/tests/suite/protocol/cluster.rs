@@ -681,7 +681,9 @@ fn recorded(records: &[JournalRecord]) -> Units {
                 last = report.seq.0;
             }
             JournalRecord::Checkpoint { seq, spent, .. } => checkpoint = (seq.0, units(spent)),
-            JournalRecord::DatedCheckpoint(dated) => checkpoint = (dated.seq.0, units(&dated.spent)),
+            JournalRecord::DatedCheckpoint(dated) => {
+                checkpoint = (dated.seq.0, units(&dated.spent))
+            }
             JournalRecord::Acknowledged(_) => {}
         }
     }

@@ -29,13 +29,13 @@ pub struct Kept {
     /// The cluster, once it has had an id. It outlasts sessions.
     pub cluster: Option<KnownCluster>,
     /// The dates of those `reports` that have one.
-    dates: BTreeMap<Seq, LedgerTime>,
-    partial: Option<Partial>,
+    pub(super) dates: BTreeMap<Seq, LedgerTime>,
+    pub(super) partial: Option<Partial>,
 }
 
 /// A checkpoint whose parts are not all there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Partial {
+pub(super) struct Partial {
     /// The part that comes next, and how many there are.
     next: u32,
     parts: u32,
@@ -76,12 +76,24 @@ impl Kept {
                 self.acknowledged = self.acknowledged.max(seq);
                 let acknowledged = self.acknowledged;
                 self.reports.retain(|report| report.seq > acknowledged);
- self.dates.retain(|seq, _| *seq > acknowledged);
+                self.dates.retain(|seq, _| *seq > acknowledged);
             }
-            JournalEntry::Checkpoint { seq, part, parts, spent, usage } => {
+            JournalEntry::Checkpoint {
+                seq,
+                part,
+                parts,
+                spent,
+                usage,
+            } => {
                 self.take_part(part, parts, Checkpoint::undated(seq, (spent, usage)));
             }
-            JournalEntry::DatedCheckpoint { seq, part, parts, usage, date } => {
+            JournalEntry::DatedCheckpoint {
+                seq,
+                part,
+                parts,
+                usage,
+                date,
+            } => {
                 let dated = |line| (Some(date.happened), line);
                 let (spent, usage) = (Vec::new(), usage.into_iter().map(dated).collect());
                 self.take_part(part, parts, Checkpoint { seq, spent, usage });
@@ -145,7 +157,10 @@ pub(crate) fn entries_of(record: JournalRecord) -> Vec<JournalEntry> {
     match record {
         JournalRecord::Report(report) => vec![JournalEntry::Report(report)],
         JournalRecord::DatedReport(report, happened) => {
-            vec![JournalEntry::DatedReport(report, Tagged(ReportDate { happened }))]
+            vec![JournalEntry::DatedReport(
+                report,
+                Tagged(ReportDate { happened }),
+            )]
         }
         JournalRecord::Acknowledged(seq) => vec![JournalEntry::Acknowledged(seq)],
         JournalRecord::Checkpoint { seq, spent, usage } => parts_of(seq, spent, usage, Vec::new()),
@@ -154,7 +169,9 @@ pub(crate) fn entries_of(record: JournalRecord) -> Vec<JournalEntry> {
             for (date, line) in usage {
                 match (date, dated.last_mut()) {
                     (None, _) => undated.push(line),
-                    (Some(date), Some((of, lines))) if *of == date && lines.len() < LINES_PER_PART => {
+                    (Some(date), Some((of, lines)))
+                        if *of == date && lines.len() < LINES_PER_PART =>
+                    {
                         lines.push(line);
                     }
                     (Some(date), _) => dated.push((date, vec![line])),
@@ -169,7 +186,12 @@ pub(crate) fn entries_of(record: JournalRecord) -> Vec<JournalEntry> {
 type DatedPart = (LedgerTime, Vec<UsageLine>);
 
 /// The parts of a checkpoint: at least one for the lines without a date, and then the dated ones.
-fn parts_of(seq: Seq, spent: Vec<SpentLine>, usage: Vec<UsageLine>, dated: Vec<DatedPart>) -> Vec<JournalEntry> {
+fn parts_of(
+    seq: Seq,
+    spent: Vec<SpentLine>,
+    usage: Vec<UsageLine>,
+    dated: Vec<DatedPart>,
+) -> Vec<JournalEntry> {
     let chunks = spent.len().max(usage.len()).div_ceil(LINES_PER_PART).max(1);
     let count = |parts| u32::try_from(parts).unwrap_or(u32::MAX);
     let (undated_parts, parts) = (count(chunks), count(chunks + dated.len()));

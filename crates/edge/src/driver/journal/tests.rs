@@ -5,8 +5,8 @@ use super::*;
 use std::io::{Read, Seek, SeekFrom};
 use tempfile::TempDir;
 use tollgate_core::account::AccountId;
-use tollgate_core::ids::Boot;
 use tollgate_core::account::Environment;
+use tollgate_core::ids::Boot;
 use tollgate_core::reporter::{JournalRecord, Reporter};
 use tollgate_core::time::{LedgerTime, Mono};
 

@@ -93,7 +93,9 @@ impl Writer {
         self.handed_seq = steps
             .iter()
             .filter_map(|step| match step {
-                Step::Append(JournalEntry::Report(report) | JournalEntry::DatedReport(report, _)) => Some(report.seq),
+                Step::Append(
+                    JournalEntry::Report(report) | JournalEntry::DatedReport(report, _),
+                ) => Some(report.seq),
                 _ => None,
             })
             .next_back();

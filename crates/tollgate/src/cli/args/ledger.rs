@@ -14,11 +14,11 @@ pub struct Usage {
     /// Show only the usage of this license.
     #[arg(long)]
     pub license: Option<String>,
-    /// Show only usage recorded at or after this time: a date in UTC, or a full hour such as
-    /// 2026-12-20T05:00:00Z. Usage that edges report after an outage is recorded when it arrives.
+    /// Show only usage that happened at or after this time: a date in UTC, or a full hour such as
+    /// 2026-12-20T05:00:00Z. Below cluster version 3, usage counts when its report arrives.
     #[arg(long, value_name = "TIME")]
     pub from: Option<String>,
-    /// Show only usage recorded before this time.
+    /// Show only usage that happened before this time.
     #[arg(long, value_name = "TIME")]
     pub to: Option<String>,
     /// The connection to the admin API.

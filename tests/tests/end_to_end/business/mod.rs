@@ -1,0 +1,3 @@
+//! End-to-end tests of billing, deliveries, access control and the rest of the admin API.
+
+mod edges;
