@@ -110,11 +110,34 @@ pub(crate) const CI: &[Step] = &[
     },
     Step {
         name: "python",
-        shows: "the Python scripts pass their linter",
+        shows: "the Python scripts and the Python client pass their linter",
         program: "sh",
         args: &[
             "-c",
-            ".ci/install-signer && target/signer/bin/ruff check --no-cache --line-length 120 tests/tools/signatures",
+            ".ci/install-signer && target/signer/bin/ruff check --no-cache --line-length 120 tests/tools/signatures clients/python",
+        ],
+        ..CARGO
+    },
+    Step {
+        name: "mypy",
+        shows: "the Python client and the request signer pass `mypy --strict`",
+        program: "sh",
+        args: &[
+            "-c",
+            ".ci/install-signer && .ci/install-python-client && python3 -m mypy --strict --cache-dir target/mypy \
+             clients/python/tollgate_client tests/tools/signatures",
+        ],
+        env: &[("PYTHONPATH", "target/python-client:target/signer")],
+        ..CARGO
+    },
+    Step {
+        name: "typescript",
+        shows: "the TypeScript client compiles with strict types, and it and its tests pass eslint",
+        program: "sh",
+        args: &[
+            "-c",
+            ".ci/install-typescript-client && cd target/typescript-client \
+             && node_modules/.bin/eslint --max-warnings 0 src test",
         ],
         ..CARGO
     },

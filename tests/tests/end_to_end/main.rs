@@ -14,6 +14,7 @@
 
 mod badinput;
 mod business;
+mod clients;
 mod cluster;
 mod crashes;
 mod guarding;

@@ -9,8 +9,10 @@ import sys
 import uuid
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
+from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from http_message_signatures import HTTPMessageSigner, HTTPSignatureKeyResolver, algorithms
 
@@ -20,7 +22,7 @@ ALGORITHMS = {
     "rsa-pss-sha512": algorithms.RSA_PSS_SHA512,
     "hmac-sha256": algorithms.HMAC_SHA256,
 }
-PRIVATE_KEYS = {
+PRIVATE_KEYS: dict[str, PrivateKeyTypes] = {
     "ed25519": ed25519.Ed25519PrivateKey.generate(),
     "ecdsa-p256-sha256": ec.generate_private_key(ec.SECP256R1()),
     "rsa-pss-sha512": rsa.generate_private_key(public_exponent=65537, key_size=2048),
@@ -28,14 +30,14 @@ PRIVATE_KEYS = {
 
 
 class OneKey(HTTPSignatureKeyResolver):
-    def __init__(self, key):
+    def __init__(self, key: PrivateKeyTypes | bytes) -> None:
         self.key = key
 
-    def resolve_private_key(self, key_id):
+    def resolve_private_key(self, key_id: str) -> PrivateKeyTypes | bytes:
         return self.key
 
 
-def sign(request):
+def sign(request: dict[str, Any]) -> Any:
     algorithm = request["algorithm"]
     key = PRIVATE_KEYS.get(algorithm) or request["secret"].encode()
     signer = HTTPMessageSigner(signature_algorithm=ALGORITHMS[algorithm], key_resolver=OneKey(key))
@@ -54,7 +56,7 @@ def sign(request):
     return message.headers
 
 
-def public_pem(key):
+def public_pem(key: PrivateKeyTypes) -> str:
     return key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 
 

@@ -1,0 +1,131 @@
+"""The client of one edge's HTTP API."""
+
+import math
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, Self, Unpack, cast
+
+import anyio
+import httpx
+
+from .messages import CheckFields, Decision, Entitlements, Extended, RequestFields, Reserved, ReserveFields, Settled
+
+PROBLEM_JSON = "application/problem+json"
+
+
+class TollgateError(Exception):
+    """A call to the edge failed. The message never contains a credential."""
+
+
+class EdgeUnreachable(TollgateError):
+    """No edge answered in time. The edge may still have counted the request."""
+
+
+class EdgeError(TollgateError):
+    """The edge answered with an error. `problem` is its RFC 9457 document, or empty if it sent none."""
+
+    def __init__(self, response: httpx.Response) -> None:
+        self.response = response
+        self.status = response.status_code
+        self.problem: dict[str, Any] = _json(response) if is_problem(response) else {}
+        super().__init__(f"The edge answered with status {self.status}. {self.problem.get('detail', '')}".strip())
+
+
+def is_problem(response: httpx.Response) -> bool:
+    """True if the body is an RFC 9457 document."""
+    return bool(response.headers.get("content-type") == PROBLEM_JSON)
+
+
+def _json(response: httpx.Response) -> dict[str, Any]:
+    try:
+        body = response.json()
+    except ValueError:
+        body = None
+    if not isinstance(body, dict):
+        raise EdgeUnreachable("The answer is not a JSON object. Check that the URL is an edge's.")
+    return body
+
+
+class Client:
+    """Calls the edge at `url`. A call takes at most `timeout` seconds, and is never repeated."""
+
+    def __init__(self, url: str, *, timeout: float = 5.0) -> None:
+        if not re.match(r"https?://[^/]", url):
+            raise ValueError("`url` must be an http or https URL, such as http://127.0.0.1:8081.")
+        if not 0 < timeout < math.inf:
+            raise ValueError("`timeout` must be a positive number of seconds.")
+        self._url = url.rstrip("/")
+        self._timeout = timeout
+        # A proxy that the environment names would see every key. A limit on connections would make
+        # a burst of requests look like an outage of the edge.
+        limits = httpx.Limits(max_connections=None, max_keepalive_connections=100)
+        self._http = httpx.AsyncClient(trust_env=False, timeout=None, limits=limits)
+
+    async def check(self, **fields: Unpack[CheckFields]) -> Decision:
+        """Decides one request, and counts it if it is allowed."""
+        return cast(Decision, await self._call("/v1/check", fields))
+
+    async def report(self, **fields: Unpack[RequestFields]) -> Decision:
+        """Counts usage that has already happened."""
+        return cast(Decision, await self._call("/v1/report", fields))
+
+    async def reserve(self, **fields: Unpack[ReserveFields]) -> Reserved:
+        """Holds units until `settle` or `release` is called at the same edge."""
+        return cast(Reserved, await self._call("/v1/reserve", fields))
+
+    async def extend(
+        self, reservation: str, *, ttl_ms: int | None = None, costs: dict[str, int] | None = None
+    ) -> Extended:
+        """Gives a reservation more time, more units, or both."""
+        return cast(Extended, await self._call("/v1/extend", dict(reservation=reservation, ttl_ms=ttl_ms, costs=costs)))
+
+    async def settle(self, reservation: str, costs: dict[str, int] | None = None) -> Settled:
+        """Charges the real costs. Meters that `costs` does not name count as they were reserved."""
+        return cast(Settled, await self._call("/v1/settle", dict(reservation=reservation, costs=costs or None)))
+
+    async def release(self, reservation: str) -> Settled:
+        """Ends a reservation and charges nothing."""
+        return cast(Settled, await self._call("/v1/release", dict(reservation=reservation)))
+
+    async def entitlements(self, credential: str, *, header: str = "authorization") -> Entitlements:
+        """Shows what a key may do. `header` must be one of the edge's `credential_headers`."""
+        if not re.fullmatch(r"[!-~]+", credential):
+            raise ValueError("`credential` must consist of printable ASCII characters.")
+        headers = [(header.encode(), f"Bearer {credential}".encode())]
+        return cast(Entitlements, await self._call("/v1/entitlements", None, headers))
+
+    async def forward_auth(self, headers: Sequence[tuple[bytes, bytes]]) -> httpx.Response:
+        """Asks `/v1/auth` as a gateway does, and returns the answer whatever its status is."""
+        return await self._send("/v1/auth", None, headers)
+
+    async def aclose(self) -> None:
+        """Closes the connections to the edge."""
+        await self._http.aclose()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def _call(
+        self, path: str, body: Mapping[str, object] | None, headers: Sequence[tuple[bytes, bytes]] = ()
+    ) -> dict[str, Any]:
+        response = await self._send(path, body, headers)
+        if response.status_code != 200:
+            raise EdgeError(response)
+        return _json(response)
+
+    async def _send(
+        self, path: str, body: Mapping[str, object] | None, headers: Sequence[tuple[bytes, bytes]]
+    ) -> httpx.Response:
+        request = httpx.Request("GET" if body is None else "POST", self._url + path, headers=headers, json=body)
+        try:
+            with anyio.fail_after(self._timeout):
+                return await self._http.send(request)
+        except TimeoutError:
+            message = f"The edge did not answer within {self._timeout} s."
+        except httpx.RequestError as error:
+            message = f"The edge cannot be reached ({type(error).__name__})."
+        # This is raised outside the handlers, because httpx's exception holds the request with its key.
+        raise EdgeUnreachable(message)

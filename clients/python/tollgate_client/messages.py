@@ -1,0 +1,119 @@
+"""The JSON bodies of the edge's HTTP API. docs/reference/http-api.md explains every field."""
+
+from typing import Any, Literal, NotRequired, TypedDict
+
+
+class RequestFields(TypedDict, total=False):
+    """Describes a request to your API."""
+
+    credential: str
+    license: str
+    method: str
+    path: str
+    url: str
+    headers: dict[str, str]
+    cost: int
+    costs: dict[str, int]
+    scopes: list[str]
+    feature: str
+    user: str
+    attributes: dict[str, str]
+    client_ip: str
+    explain: bool
+
+
+class CheckFields(RequestFields, total=False):
+    """The body of a check."""
+
+    peek: bool
+
+
+class ReserveFields(RequestFields, total=False):
+    """The body of a reservation. Its costs are the most that the request can use."""
+
+    ttl_ms: int
+    partial: bool
+    on_expiry: Literal["charge", "refund"]
+
+
+class _LimitState(TypedDict):
+    name: str
+    kind: str
+    limit: int
+    remaining: int
+    reset_ms: int | None
+
+
+class Limit(_LimitState):
+    """One limit of the caller's plan, as a decision shows it."""
+
+    applies: bool
+
+
+class Decision(TypedDict):
+    """The answer to a check or a report. A refusal is a decision too, so read `allowed`."""
+
+    allowed: bool
+    verdict: str
+    reason: str
+    refused_by: NotRequired[str]
+    overage: NotRequired[str]
+    customer: str | None
+    license: str | None
+    plan: str | None
+    route: str | None
+    detail: str | None
+    limits: list[Limit]
+    retry_after_ms: int | None
+    revision: str
+    stale_ms: int | None
+    explain: NotRequired[list[str]]
+
+
+class Reserved(Decision):
+    """The answer to a reservation. Both fields are None after a refusal and for a public route."""
+
+    reserved: dict[str, int] | None
+    reservation: str | None
+
+
+class Extended(TypedDict):
+    """The answer to an extension, with the units that are held now."""
+
+    allowed: bool
+    reason: str
+    refused_by: NotRequired[str]
+    reserved: dict[str, int]
+
+
+class Settled(TypedDict):
+    """The units that were charged on the meter `requests`, and on each meter."""
+
+    settled: int
+    costs: NotRequired[dict[str, int]]
+
+
+class EntitledLimit(_LimitState):
+    """One limit of the caller's plan, as the entitlements show it."""
+
+    meter: str
+    routes: list[str]
+    overage: str
+    overage_cap: int | None
+    shadow: bool
+
+
+class Entitlements(TypedDict):
+    """What a key may do, and what remains of its limits."""
+
+    customer: str
+    license: str
+    plan: str
+    key: str | None
+    status: str
+    expires: str | None
+    expiry_reason: str | None
+    scopes: list[str]
+    features: dict[str, Any]
+    seats: dict[str, int] | None
+    limits: list[EntitledLimit]

@@ -1,0 +1,138 @@
+// The client of one edge's HTTP API.
+
+import type * as api from './messages.js';
+
+export const PROBLEM_JSON = 'application/problem+json';
+
+/** The longest delay that timers support. */
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+
+export type HeaderList = [name: string, value: string][];
+
+/** A complete HTTP response. */
+export interface Reply {
+  status: number;
+  headers: Headers;
+  body: string;
+}
+
+/** No edge answered in time. The edge may still have counted the request. */
+export class EdgeUnreachable extends Error {
+  override name = 'EdgeUnreachable';
+}
+
+/** The edge answered with an error. */
+export class EdgeError extends Error {
+  override name = 'EdgeError';
+  readonly status: number;
+  /** The edge's RFC 9457 document, or an empty object if it sent none. */
+  readonly problem: Record<string, unknown>;
+
+  constructor(readonly reply: Reply) {
+    const problem = isProblem(reply) ? parse(reply) : {};
+    super(`The edge answered with status ${reply.status}. ${problem.detail ?? ''}`.trim());
+    this.status = reply.status;
+    this.problem = problem;
+  }
+}
+
+/** True if the body is an RFC 9457 document. */
+export function isProblem(reply: Reply): boolean {
+  return reply.headers.get('content-type') === PROBLEM_JSON;
+}
+
+function parse(reply: Reply): Record<string, unknown> {
+  try {
+    const body = JSON.parse(reply.body);
+    if (typeof body === 'object' && body !== null) return body;
+  } catch {
+    // The parser's message quotes the body, so it is replaced below.
+  }
+  throw new EdgeUnreachable("The answer is not a JSON object. Check that the URL is an edge's.");
+}
+
+/** Calls the edge at `url`. A call takes at most `timeoutMs`, and is never repeated. No error contains a key. */
+export class Client {
+  readonly #url: string;
+  readonly #timeoutMs: number;
+
+  constructor(url: string, { timeoutMs = 5000 }: { timeoutMs?: number } = {}) {
+    if (!/^https?:\/\/[^/]/.test(url)) {
+      throw new TypeError('`url` must be an http or https URL, such as http://127.0.0.1:8081.');
+    }
+    if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > TIMEOUT_MS_MAX) {
+      throw new TypeError(`\`timeoutMs\` must be a whole number from 1 to ${TIMEOUT_MS_MAX}.`);
+    }
+    this.#url = new URL(url).href.replace(/\/$/, '');
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** Decides one request, and counts it if it is allowed. */
+  check(fields: api.CheckFields): Promise<api.Decision> {
+    return this.#post('/v1/check', fields);
+  }
+
+  /** Counts usage that has already happened. */
+  report(fields: api.RequestFields): Promise<api.Decision> {
+    return this.#post('/v1/report', fields);
+  }
+
+  /** Holds units until `settle` or `release` is called at the same edge. */
+  reserve(fields: api.ReserveFields): Promise<api.Reserved> {
+    return this.#post('/v1/reserve', fields);
+  }
+
+  /** Gives a reservation more time, more units, or both. */
+  extend(reservation: string, more: { ttl_ms?: number; costs?: api.Costs }): Promise<api.Extended> {
+    return this.#post('/v1/extend', { reservation, ...more });
+  }
+
+  /** Charges the real costs. Meters that `costs` does not name count as they were reserved. */
+  settle(reservation: string, costs: api.Costs = {}): Promise<api.Settled> {
+    return this.#post('/v1/settle', { reservation, costs: Object.keys(costs).length > 0 ? costs : undefined });
+  }
+
+  /** Ends a reservation and charges nothing. */
+  release(reservation: string): Promise<api.Settled> {
+    return this.#post('/v1/release', { reservation });
+  }
+
+  /** Shows what a key may do. `header` must be one of the edge's `credential_headers`. */
+  async entitlements(credential: string, header = 'authorization'): Promise<api.Entitlements> {
+    if (!/^[!-~]+$/.test(credential)) throw new TypeError('`credential` must consist of printable ASCII characters.');
+    return this.#call('/v1/entitlements', { headers: [[header, `Bearer ${credential}`]] });
+  }
+
+  /** Asks `/v1/auth` as a gateway does, and returns the answer whatever its status is. */
+  forwardAuth(headers: HeaderList): Promise<Reply> {
+    return this.#send('/v1/auth', { headers });
+  }
+
+  #post<T>(path: string, body: object): Promise<T> {
+    return this.#call(path, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+    });
+  }
+
+  async #call<T>(path: string, init: RequestInit): Promise<T> {
+    const reply = await this.#send(path, init);
+    if (reply.status !== 200) throw new EdgeError(reply);
+    return parse(reply) as T;
+  }
+
+  async #send(path: string, init: RequestInit): Promise<Reply> {
+    const signal = AbortSignal.timeout(this.#timeoutMs);
+    try {
+      // Following a redirect would send the key elsewhere.
+      const response = await fetch(this.#url + path, { ...init, signal, redirect: 'manual' });
+      return { status: response.status, headers: response.headers, body: await response.text() };
+    } catch (error) {
+      if (signal.aborted) throw new EdgeUnreachable(`The edge did not answer within ${this.#timeoutMs} ms.`);
+      // Only the code is kept, because the messages of fetch may quote a header.
+      const code = (error as { cause?: { code?: string } }).cause?.code;
+      throw new EdgeUnreachable(`The edge cannot be reached${code ? ` (${code})` : ''}.`);
+    }
+  }
+}

@@ -1,0 +1,97 @@
+// The JSON bodies of the edge's HTTP API. docs/reference/http-api.md explains every field.
+
+/** Units by meter. */
+export type Costs = Record<string, number>;
+
+/** Describes a request to your API. */
+export interface RequestFields {
+  credential?: string;
+  license?: string;
+  method?: string;
+  path?: string;
+  url?: string;
+  headers?: Record<string, string>;
+  cost?: number;
+  costs?: Costs;
+  scopes?: string[];
+  feature?: string;
+  user?: string;
+  attributes?: Record<string, string>;
+  client_ip?: string;
+  explain?: boolean;
+}
+
+/** The body of a check. */
+export interface CheckFields extends RequestFields {
+  peek?: boolean;
+}
+
+/** The body of a reservation. Its costs are the most that the request can use. */
+export interface ReserveFields extends RequestFields {
+  ttl_ms?: number;
+  partial?: boolean;
+  on_expiry?: 'charge' | 'refund';
+}
+
+/** One limit of the caller's plan. */
+export interface Limit {
+  name: string;
+  kind: string;
+  limit: number;
+  remaining: number;
+  reset_ms: number | null;
+}
+
+/** The answer to a check or a report. A refusal is a decision too, so read `allowed`. */
+export interface Decision {
+  allowed: boolean;
+  verdict: string;
+  reason: string;
+  refused_by?: string;
+  overage?: string;
+  customer: string | null;
+  license: string | null;
+  plan: string | null;
+  route: string | null;
+  detail: string | null;
+  limits: (Limit & { applies: boolean })[];
+  retry_after_ms: number | null;
+  revision: string;
+  stale_ms: number | null;
+  explain?: string[];
+}
+
+/** The answer to a reservation. Both fields are null after a refusal and for a public route. */
+export interface Reserved extends Decision {
+  reserved: Costs | null;
+  reservation: string | null;
+}
+
+/** The answer to an extension, with the units that are held now. */
+export interface Extended {
+  allowed: boolean;
+  reason: string;
+  refused_by?: string;
+  reserved: Costs;
+}
+
+/** The units that were charged on the meter `requests`, and on each meter. */
+export interface Settled {
+  settled: number;
+  costs?: Costs;
+}
+
+/** What a key may do, and what remains of its limits. */
+export interface Entitlements {
+  customer: string;
+  license: string;
+  plan: string;
+  key: string | null;
+  status: string;
+  expires: string | null;
+  expiry_reason: string | null;
+  scopes: string[];
+  features: Record<string, unknown>;
+  seats: { limit: number; in_use: number; idle_ms: number } | null;
+  limits: (Limit & { meter: string; routes: string[]; overage: string; overage_cap: number | null; shadow: boolean })[];
+}

@@ -1,0 +1,245 @@
+// The client, and the middleware in Express 4, Express 5 and Hono, against a real edge.
+
+import assert from 'node:assert/strict';
+import { createHmac, randomUUID } from 'node:crypto';
+import { test } from 'node:test';
+import { getRequestListener } from '@hono/node-server';
+import express5 from 'express';
+import express4 from 'express4';
+import { Hono } from 'hono';
+import { callerOf, Client, EdgeError, withTollgate } from 'tollgate-client';
+import { tollgate } from 'tollgate-client/express';
+import { ask, DEADLINE, serve, startEdge, until } from './harness.js';
+
+const edge = await startEdge();
+const key = { 'x-api-key': edge.key };
+const always = () => ({});
+
+/** Keeps the edge's answers to settlements. */
+class Watched extends Client {
+  settled = [];
+
+  constructor(url = edge.url, timeoutMs = DEADLINE) {
+    super(url, { timeoutMs });
+  }
+
+  async settle(reservation, costs) {
+    this.settled.push((await super.settle(reservation, costs)).costs);
+  }
+}
+
+/** Each of these builds the same API, mounted at /api, with the middleware inside the mount. */
+const frameworks = {
+  'Express 4': (options) => expressApi(express4, options),
+  'Express 5': (options) => expressApi(express5, options),
+  Hono: honoApi,
+};
+
+function expressApi(express, options) {
+  const api = express.Router().use(tollgate(options), express.text({ type: () => true }));
+  api.get('/chat/stream', (request, response) => {
+    response.write('one ', () => {
+      callerOf(request).usage.tokens = 42;
+      response.end('two');
+    });
+  });
+  api.get('/chat/endless', (request, response) => {
+    callerOf(request).usage.tokens = 5;
+    response.write('one ');
+  });
+  api.get('/chat/broken', (request) => {
+    callerOf(request).usage.tokens = 3;
+    throw new Error('The handler failed.');
+  });
+  api.use((request, response) => {
+    const { headers, rawHeaders, headersDistinct, body } = request;
+    response.json({ caller: callerOf(request), headers, rawHeaders, headersDistinct, body });
+  });
+  return express().set('env', 'test').use('/api', api);
+}
+
+function honoApi(options) {
+  const api = new Hono().onError((_, c) => c.text('failed', 500));
+  const streamed = (c, tokens, then) => {
+    const start = (controller) => controller.enqueue(Buffer.from('one '));
+    const pull = (controller) => {
+      callerOf(c.req.raw).usage.tokens = tokens;
+      then(controller);
+    };
+    return new Response(new ReadableStream({ start, pull }));
+  };
+  api.get('/chat/stream', (c) => streamed(c, 42, (controller) => controller.close()));
+  api.get('/chat/endless', (c) => streamed(c, 5, () => undefined));
+  api.get('/chat/broken', (c) => {
+    callerOf(c.req.raw).usage.tokens = 3;
+    throw new Error('The handler failed.');
+  });
+  api.all('*', async (c) => c.json({ caller: callerOf(c.req.raw), headers: c.req.header(), body: await c.req.text() }));
+  const clientIp = (_, env) => env.incoming.socket.remoteAddress;
+  return getRequestListener(
+    new Hono().mount('/api', withTollgate(api.fetch, { ...options, clientIp, mountPath: '/api' })).fetch,
+  );
+}
+
+test('the client reaches every endpoint', async () => {
+  const client = new Client(edge.url, { timeoutMs: DEADLINE });
+  const decided = (call) => until(() => call().then((answer) => answer.reason !== 'unavailable' && answer));
+  const chat = { credential: edge.key, method: 'POST', path: '/api/chat/1' };
+  assert.equal((await decided(() => client.check(chat))).customer, 'acme');
+  assert.equal((await decided(() => client.check({ ...chat, credential: '' }))).reason, 'credential_missing');
+  assert.ok((await decided(() => client.report({ credential: edge.key, costs: { tokens: 3 } }))).allowed);
+  assert.deepEqual((await client.entitlements(edge.key)).scopes, ['orders:read']);
+
+  const { reservation } = await decided(() => client.reserve(chat));
+  assert.equal((await decided(() => client.extend(reservation, { costs: { tokens: 5 } }))).reserved.tokens, 505);
+  assert.deepEqual(await client.settle(reservation, { tokens: 7 }), { settled: 1, costs: { requests: 1, tokens: 7 } });
+  const isGone = (error) => error instanceof EdgeError && error.problem.type === '/problems/no-such-reservation';
+  await assert.rejects(client.settle(reservation), isGone);
+  assert.deepEqual(await client.release((await decided(() => client.reserve(chat))).reservation), { settled: 0 });
+});
+
+test('bad settings are named', () => {
+  assert.throws(() => new Client('edge:8081'), /`url`/);
+  assert.throws(() => new Client(edge.url, { timeoutMs: 0 }), /`timeoutMs`/);
+  assert.throws(() => tollgate({ client: new Watched(), fail: true }), /`fail`/);
+});
+
+for (const [framework, application] of Object.entries(frameworks)) {
+  test(`${framework}: the handler gets the identity but no key or forged header`, async (t) => {
+    const url = await serve(t, application({ client: new Watched() }));
+    const forged = { 'X-Tollgate-Customer': 'evil', X_Tollgate_Plan: 'evil', 'x.tollgate.new': 'evil' };
+    const response = await ask(url, '/api/orders/7?page=2', { authorization: `Bearer ${edge.key}`, ...forged });
+    const { caller, headers } = JSON.parse(response.body);
+    assert.deepEqual([caller.customer, caller.license, caller.plan], ['acme', 'acme-shop', 'shop']);
+    assert.deepEqual(
+      [caller.key, caller.scopes, headers['x-tollgate-customer']],
+      [edge.keyId, ['orders:read'], 'acme'],
+    );
+    assert.ok(!response.body.includes('evil') && !response.body.includes(edge.key));
+    assert.match(response.headers['ratelimit-policy'], /^"calls";q=1000000/);
+    assert.equal(response.headers['x-tollgate-customer'], undefined);
+
+    const open = await ask(url, '/api/health', forged);
+    assert.ok(JSON.parse(open.body).caller.customer === null && !open.body.includes('evil'));
+    const posted = JSON.parse(
+      (await ask(url, '/api/chat/1', { ...key, authorization: 'Basic eA==' }, 'POST', 'hi')).body,
+    );
+    assert.deepEqual(
+      [posted.body, posted.headers.authorization, posted.headers['x-api-key']],
+      ['hi', 'Basic eA==', undefined],
+    );
+  });
+
+  test(`${framework}: a reservation is settled however the response ends`, async (t) => {
+    const client = new Watched();
+    const url = await serve(t, application({ client, reserve: () => ({ costs: { tokens: 900 } }) }));
+    for (const [path, status, tokens] of [
+      ['stream', 200, 42],
+      ['broken', 500, 3],
+      ['silent', 200, 900],
+    ]) {
+      const response = await ask(url, `/api/chat/${path}`, key);
+      assert.equal(response.status, status);
+      assert.match(response.headers.ratelimit, /"budget";r=/);
+      assert.deepEqual(await until(() => client.settled.pop()), { requests: 1, tokens });
+    }
+    const hangUp = new AbortController();
+    await until(async () => (await fetch(`${url}/api/chat/endless`, { headers: key, signal: hangUp.signal })).ok);
+    hangUp.abort();
+    assert.deepEqual(await until(() => client.settled.pop()), { requests: 1, tokens: 5 });
+  });
+
+  for (const [mode, reserve] of [
+    ['checking', undefined],
+    ['reserving', always],
+  ]) {
+    test(`${framework}, ${mode}: refusals are those of forward auth`, async (t) => {
+      const url = await serve(t, application({ client: new Watched(), reserve, fail: 'open' }));
+      const essence = ({ status, headers, body }) => {
+        const names = [
+          'content-type',
+          'cache-control',
+          'www-authenticate',
+          'x-tollgate-reason',
+          'retry-after',
+          'ratelimit',
+        ];
+        const members = Object.entries(JSON.parse(body)).sort();
+        // Waits change from one request to the next, and a decision does not tell the route's scopes.
+        const text = JSON.stringify([members, names.map((name) => headers[name])]).replace(
+          /\d+|Try again in [^.]+/g,
+          'N',
+        );
+        return [status, reserve ? text.replace(', scope=\\"orders:write\\"', '') : text];
+      };
+      for (const [status, method, path, headers] of [
+        [401, 'GET', '/api/orders/7', {}],
+        [401, 'GET', '/api/orders/7', { 'x-forwarded-uri': '/api/health' }],
+        [401, 'GET', '/api/orders/7', { 'x-api-key': 'wrong' }],
+        [400, 'GET', '/api/orders/7', { authorization: [`Bearer ${edge.key}`, 'Bearer another'] }],
+        [402, 'GET', '/api/orders/7', { 'x-api-key': edge.suspended }],
+        [403, 'POST', '/api/orders/7', key],
+        [403, 'GET', '/api/orders/7', { ...key, 'x-http-method-override': 'POST' }],
+        [403, 'GET', '/api/orders%2F7', key],
+        [429, 'GET', '/api/huge', key],
+      ]) {
+        const found = await ask(url, path, headers, method);
+        const expected = await ask(edge.url, '/v1/auth', {
+          ...headers,
+          'x-forwarded-method': method,
+          'x-forwarded-uri': path,
+        });
+        assert.equal(found.status, status, `${path}: ${found.body}`);
+        assert.deepEqual(essence(found), essence(expected));
+      }
+      // A client cannot make the check fail, and so get through a middleware that fails open.
+      const many = Object.fromEntries(Array.from({ length: 200 }, (_, n) => [`h${n}`, 'x']));
+      assert.equal((await ask(url, '/api/orders/7', many)).status, 431);
+    });
+
+    test(`${framework}, ${mode}: a signed request is verified with its full URL`, async (t) => {
+      const url = `${await serve(t, application({ client: new Watched(), reserve }))}/api/orders/a%20b?page=2`;
+      const response = await until(async () => {
+        const parameters = `created=${Math.floor(Date.now() / 1000)};keyid="${edge.signing.key}";nonce="${randomUUID()}"`;
+        const covered = `("@method" "@target-uri");${parameters}`;
+        const base = `"@method": GET\n"@target-uri": ${url}\n"@signature-params": ${covered}`;
+        const signature = createHmac('sha256', edge.signing.secret).update(base).digest('base64');
+        const answer = await fetch(url, {
+          headers: { 'signature-input': `sig=${covered}`, signature: `sig=:${signature}:` },
+        });
+        // The edge ignores signatures until it has heard that the catalog has a signing key.
+        return !['unavailable', 'credential_missing'].includes(answer.headers.get('x-tollgate-reason')) && answer;
+      });
+      const body = await response.json();
+      assert.equal(body.caller?.customer, 'acme', body.detail);
+    });
+
+    test(`${framework}, ${mode}: an outage fails closed unless open was chosen`, async (t) => {
+      const [silent, hangsUp, isNoEdge] = [
+        () => undefined,
+        (request) => request.socket.destroy(),
+        (_, response) => response.end('{}'),
+      ];
+      for (const listener of [silent, hangsUp, isNoEdge]) {
+        const warnings = [];
+        const options = {
+          client: new Watched(await serve(t, listener), 100),
+          reserve,
+          warn: (text) => warnings.push(text),
+        };
+        const headers = { ...key, 'x-tollgate-customer': 'evil' };
+        const closed = await ask(await serve(t, application(options)), '/api/orders/7', headers);
+        assert.deepEqual(
+          [closed.status, closed.headers['retry-after'], JSON.parse(closed.body).reason],
+          [503, '1', 'unavailable'],
+        );
+
+        const opened = await ask(await serve(t, application({ ...options, fail: 'open' })), '/api/orders/7', headers);
+        const { caller } = JSON.parse(opened.body);
+        assert.deepEqual([caller.failedOpen, caller.customer], [true, null]);
+        assert.match(warnings.join(), /fails closed.*fails open/);
+        assert.ok(!opened.body.includes('evil') && !(opened.body + warnings.join()).includes(edge.key));
+      }
+    });
+  }
+}
