@@ -109,6 +109,12 @@ pub(crate) const CI: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "console",
+        shows: "the console's JavaScript passes eslint, tsc --checkJs --strict and its unit tests",
+        program: ".ci/check-console",
+        ..CARGO
+    },
+    Step {
         name: "python",
         shows: "the Python scripts and the Python client pass their linter",
         program: "sh",

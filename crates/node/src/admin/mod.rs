@@ -13,6 +13,7 @@ mod access;
 mod billing;
 mod changes;
 mod connection;
+mod console;
 mod credentials;
 mod listings;
 mod lost;
@@ -196,6 +197,7 @@ pub async fn serve(listener: AdminListener, tls: Tls, state: Arc<AdminState>, fa
             access::authenticate,
         ))
         // Routes that are merged below this line need no authentication.
+        .merge(console::routes())
         .with_state(state);
     let connections = Arc::new(Connections::new(tls, router, plain_http_on_loopback));
     let handle = move |accepted| connections.clone().serve(accepted);

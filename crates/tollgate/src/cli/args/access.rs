@@ -139,7 +139,13 @@ pub struct Decide {
 pub struct Policy {
     /// Replace the policy with these kinds, separated by commas: plans, routes, customers, licenses,
     /// keys, identity_providers, seats, credits, write_offs, billing, delivery and tokens.
-    #[arg(long, value_name = "KINDS", value_delimiter = ',', group = "new", requires = "reason")]
+    #[arg(
+        long,
+        value_name = "KINDS",
+        value_delimiter = ',',
+        group = "new",
+        requires = "reason"
+    )]
     pub require: Vec<String>,
     /// Turn approvals off.
     #[arg(long, group = "new", requires = "reason")]

@@ -1,0 +1,100 @@
+//! Serves the console, a web application whose files are in `static/` and are embedded in the binary.
+//!
+//! The files are the same for everybody and hold no data, so they need no authentication. The
+//! application reads and changes everything through the admin API, with its user's credential.
+
+use super::{AdminState, problem};
+use axum::Router;
+use axum::extract::Path;
+use axum::http::{HeaderName, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use std::sync::Arc;
+
+/// The page may load only its own files and talk only to its own node. Trusted types make the
+/// browser refuse every assignment that would parse a string as markup.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
+
+const HEADERS: [(HeaderName, &str); 5] = [
+    (header::CONTENT_SECURITY_POLICY, POLICY),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::REFERRER_POLICY, "no-referrer"),
+    (
+        HeaderName::from_static("cross-origin-opener-policy"),
+        "same-origin",
+    ),
+    // Files of two releases must not be mixed after an upgrade.
+    (header::CACHE_CONTROL, "no-store"),
+];
+
+/// Pairs each path below `static/` with the file's text.
+macro_rules! embed {
+    ($($path:literal,)*) => {
+        &[$(($path, include_str!(concat!("static/", $path)))),*]
+    };
+}
+
+const FILES: &[(&str, &str)] = embed![
+    "icon.svg",
+    "index.html",
+    "lib/api.js",
+    "lib/calendar.js",
+    "lib/dom.js",
+    "lib/format.js",
+    "lib/projection.js",
+    "lib/quotas.js",
+    "lib/session.js",
+    "main.js",
+    "pages/approvals.js",
+    "pages/audit.js",
+    "pages/cluster.js",
+    "pages/customers.js",
+    "pages/keys.js",
+    "pages/license.js",
+    "pages/overview.js",
+    "pages/plans.js",
+    "pages/sign-in.js",
+    "pages/statements.js",
+    "pages/usage.js",
+    "styles/base.css",
+    "styles/components.css",
+    "styles/layout.css",
+    "ui/chart.js",
+    "ui/dialog.js",
+    "ui/diff.js",
+    "ui/icons.js",
+    "ui/pager.js",
+    "ui/parts.js",
+    "ui/shell.js",
+    "vendor/uplot/LICENSE",
+    "vendor/uplot/uPlot.esm.js",
+    "vendor/uplot/uPlot.min.css",
+];
+
+/// The routes of `/console` and its files.
+pub(super) fn routes() -> Router<Arc<AdminState>> {
+    let index = get(async || file("index.html"));
+    Router::new()
+        .route("/console", index.clone())
+        .route("/console/", index)
+        .route(
+            "/console/{*path}",
+            get(async |Path(path): Path<String>| file(&path)),
+        )
+}
+
+fn file(path: &str) -> Response {
+    let Some((_, text)) = FILES.iter().find(|(name, _)| *name == path) else {
+        return problem::not_found(format!("path /console/{path}")).into_response();
+    };
+    let content_type = match path.rsplit_once('.') {
+        Some((_, "html")) => "text/html; charset=utf-8",
+        Some((_, "css")) => "text/css; charset=utf-8",
+        Some((_, "js")) => "text/javascript; charset=utf-8",
+        Some((_, "svg")) => "image/svg+xml",
+        _ => "text/plain; charset=utf-8",
+    };
+    (HEADERS, [(header::CONTENT_TYPE, content_type)], *text).into_response()
+}

@@ -1,0 +1,105 @@
+// The overview: traffic and refusals of the last hour, and what has happened lately.
+
+import { get } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import * as format from '../lib/format.js';
+import { chart } from '../ui/chart.js';
+import { badge, bar, card, customerLink, empty, pageHeader, segments, stat, stats, time, twoLines } from '../ui/parts.js';
+import { readAudit } from './audit.js';
+import { health } from './cluster.js';
+
+/** @import { AuditEntry, LedgerEvent, Page, Status, Traffic, TrafficStep } from '../lib/types.js' */
+
+const FEED_ROWS = 5;
+
+/** @type {Page} */
+export function overviewPage(refresh) {
+  let minutes = '60';
+  return async () => {
+    /** @type {[Traffic, Status, LedgerEvent[], { entries: AuditEntry[] }]} */
+    const [traffic, status, events, audit] = await Promise.all([
+      get('/traffic'), get('/status'), newestEvents(), readAudit(null, FEED_ROWS),
+    ]);
+    const steps = traffic.steps
+      .slice(-(Number(minutes) * format.MINUTE_MS) / traffic.step_ms)
+      .filter((step) => step.time_ms + traffic.step_ms > traffic.since_ms);
+    const allowed = format.sum(steps.map((step) => step.allowed));
+    const refused = format.sum(steps.map((step) => step.refused));
+    // The last step is still being filled, and would look like a drop in traffic.
+    const complete = steps.slice(0, -1);
+    const seconds = traffic.step_ms / 1000;
+    const lastMinute = complete.slice(-format.MINUTE_MS / traffic.step_ms);
+    const pace = format.sum(lastMinute.map((step) => step.allowed + step.refused)) / (lastMinute.length * seconds || 1);
+    const { summary, tone } = health(status);
+    const ranges = segments('Time range', [['5', '5 min'], ['15', '15 min'], ['60', '1 hour']], minutes, (value) => {
+      minutes = value;
+      refresh();
+    });
+    return [
+      pageHeader({ title: 'Overview', about: `Checks at the edges of cluster ${status.cluster}.`, actions: ranges }),
+      stats(
+        stat('Allowed', format.number(allowed), `in the last ${minutes} minutes`),
+        stat('Refused', format.number(refused), `${format.percent(refused, allowed + refused)} of all checks`),
+        stat('Checks per second', format.number(pace), 'over the last minute'),
+        stat('Cluster', summary, `${format.count(status.members.length, 'node')}, ${format.count(status.edges_connected, 'edge')}`, tone)),
+      h('div.columns', {},
+        card({ title: 'Traffic', about: 'Checks per second' }, complete.length < 2
+          ? empty('Collecting data', 'The chart appears half a minute after the node has started.')
+          : chart({
+            description: `${format.number(allowed)} allowed and ${format.number(refused)} refused checks`,
+            times: complete.map((step) => step.time_ms),
+            series: [
+              { name: 'Allowed', tone: 'info', shape: 'area', values: complete.map((step) => step.allowed / seconds) },
+              { name: 'Refused', tone: 'bad', shape: 'area', values: complete.map((step) => step.refused / seconds) },
+            ],
+          })),
+        refusals(steps, refused)),
+      h('div.columns.even', {},
+        card({ title: 'Customer events' }, events.length === 0
+          ? empty('No events yet', 'Customers appear here when they approach a quota.')
+          : h('ul.feed', {}, events.map(eventLine))),
+        card({ title: 'Recent changes', actions: h('a.small', { href: '#/audit' }, 'View all') },
+          h('ul.feed', {}, audit.entries.map((entry) => h('li', { key: entry.seq },
+            twoLines(`${format.label(entry.action)} ${entry.resource}`, entry.reason), time(entry.time)))))),
+    ];
+  };
+}
+
+async function newestEvents() {
+  const { newest } = await get('/events', { limit: 1 });
+  const { events } = await get('/events', { after: Math.max(newest - FEED_ROWS, 0), limit: FEED_ROWS });
+  return events.reverse();
+}
+
+/**
+ * @param {TrafficStep[]} steps
+ * @param {number} total
+ */
+function refusals(steps, total) {
+  /** @type {Map<string, number>} */
+  const counts = new Map();
+  for (const [reason, count] of steps.flatMap((step) => Object.entries(step.refused_by_reason))) {
+    counts.set(reason, (counts.get(reason) ?? 0) + count);
+  }
+  const rows = [...counts].sort(([, one], [, other]) => other - one).map(([reason, count]) =>
+    h('div.share', { key: reason },
+      h('div', {}, format.label(reason), h('span.number.muted', {}, format.number(count))),
+      bar(format.label(reason), count, total, 'bad')));
+  return card({ title: 'Refusals', about: 'By reason' },
+    rows.length === 0 ? empty('No refusals', 'No check was refused in this time.') : h('div.body', {}, rows));
+}
+
+/** @param {LedgerEvent} event */
+function eventLine(event) {
+  const usage = `${format.number(event.used ?? 0)} of ${format.number(event.quota ?? 0)} used of the limit ${event.limit}`;
+  let [mark, detail] = [badge(format.label(event.type), 'warn'), event.license ?? ''];
+  if (event.type === 'quota_threshold') {
+    [mark, detail] = [badge(`${event.percent}% of quota`, event.percent === 100 ? 'bad' : event.percent === 50 ? 'neutral' : 'warn'), usage];
+  } else if (event.type === 'overage_started') {
+    detail = usage;
+  } else if (event.type === 'many_networks') {
+    detail = `Key ${event.key} was used from ${event.networks} networks, and may have leaked`;
+  }
+  const who = event.customer ? [customerLink(event.customer), ' ', mark] : mark;
+  return h('li', { key: event.number }, twoLines(who, detail), time(event.time_ms));
+}

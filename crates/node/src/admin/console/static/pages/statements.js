@@ -1,0 +1,77 @@
+// The statements of a license.
+
+import { h } from '../lib/dom.js';
+import * as format from '../lib/format.js';
+import { openDialog } from '../ui/dialog.js';
+import { badge, button, card, code, empty, facts, muted, notice, table, twoLines } from '../ui/parts.js';
+
+/** @import { Content } from '../lib/dom.js' */
+/** @import { Statement, UsageParts } from '../lib/types.js' */
+
+/** @param {Statement} statement */
+const dates = ({ start_ms: start, end_ms: end, time_zone: zone }) => `${format.day(start, zone)} – ${format.date(end - 1, zone)}`;
+
+/** @param {Statement} statement */
+const statusBadge = ({ status }) => badge(format.label(status), status === 'closed' ? 'good' : 'neutral');
+
+/**
+ * One line for each meter, with the statement's adjustments added.
+ * @param {Statement} statement
+ * @param {'units' | 'overage'} part
+ */
+function totals(statement, part) {
+  /** @type {Map<string, number>} */
+  const sums = new Map();
+  for (const line of [...statement.meters, ...statement.adjustments]) sums.set(line.meter, (sums.get(line.meter) ?? 0) + line[part]);
+  const lines = [...sums].filter(([, units]) => units !== 0).map(([meter, units]) => h('div', {}, format.number(units), muted(` ${meter}`)));
+  return lines.length > 0 ? lines : muted('None');
+}
+
+/** @param {{ rows: Statement[], buttons: Content }} page */
+export function statementsCard({ rows, buttons }) {
+  return card({ title: 'Statements' },
+    table(rows, (statement) => statement.start_ms, [
+      { title: 'Period', cell: (statement) => twoLines(statement.period, dates(statement)) },
+      { title: 'Status', cell: statusBadge },
+      { title: 'Plan', cell: (statement) => statement.plan },
+      { title: 'Usage', class: 'number', cell: (statement) => totals(statement, 'units') },
+      { title: 'Billable overage', class: 'number', cell: (statement) => totals(statement, 'overage') },
+      {
+        title: 'Details',
+        class: 'controls',
+        cell: (statement) => button('View', () => showStatement(statement), { class: 'small', 'aria-label': `View statement ${statement.period}` }),
+      },
+    ], empty('No statements yet', 'A statement begins with the first live usage of a billing period.')),
+    buttons);
+}
+
+/** @param {Statement} statement */
+function showStatement(statement) {
+  const { closed, time_zone: zone, incomplete_before_ms: incomplete } = statement;
+  /** @type {(UsageParts & { note?: string, key: number })[]} */
+  const lines = [
+    ...statement.meters,
+    ...statement.adjustments.map((line) => ({ ...line, note: `Adjustment of ${line.period}: ${line.reason}` })),
+  ].map((line, key) => ({ ...line, key }));
+  const parts = /** @type {const} */ (['included', 'credits', 'grace', 'overage', 'units']).map((part) => ({
+    title: part === 'units' ? 'Total' : format.label(part),
+    class: /** @type {const} */ ('number'),
+    cell: (/** @type {UsageParts} */ line) => format.number(line[part]),
+  }));
+  openDialog(`Statement ${statement.period}`, (close) => [
+    facts([
+      ['License', `${statement.license}, on the plan ${statement.plan}`],
+      ['Period', `${dates(statement)} (${zone})`],
+      ['Status', statusBadge(statement)],
+      ['Closes', statement.closes_at_ms !== null && format.dateTime(statement.closes_at_ms, zone)],
+      ['Closed', closed && `${format.dateTime(closed.time_ms, zone)} by ${closed.by}, in audit entry ${closed.audit_entry}`],
+      ['Hash', closed && code(closed.hash)],
+    ]),
+    incomplete !== null && notice('warn', `Usage before ${format.dateTime(incomplete, zone)} is not on this statement.`),
+    h('div.diff', {}, table(lines, (line) => line.key, [
+      { title: 'Meter', cell: (line) => twoLines(line.meter, line.note) },
+      ...parts,
+    ], empty('No usage in this period'))),
+    h('footer.actions', {}, button('Close', close)),
+  ], 'wide');
+}
