@@ -1,3 +1,4 @@
 //! End-to-end tests of billing, deliveries, access control and the rest of the admin API.
 
+mod console;
 mod edges;

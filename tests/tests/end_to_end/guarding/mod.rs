@@ -13,6 +13,6 @@ mod overage;
 mod proxy;
 mod recipes;
 mod seats;
-mod setup;
+pub(crate) mod setup;
 mod upstream;
 mod windows;

@@ -27,7 +27,7 @@ const PLANS: [(&str, &str); 6] = [
 pub(super) const FREE_PORTS: [&str; 4] = ["--listen", "0", "--proxy-listen", "0"];
 
 /// Starts `tollgate dev`, and returns it with everything that it printed before it began to serve.
-pub(super) fn start_dev(dir: &Path, arguments: &[&str]) -> (Process, String) {
+pub(crate) fn start_dev(dir: &Path, arguments: &[&str]) -> (Process, String) {
     let mut dev = Process::spawn(
         dir,
         "dev",
@@ -45,12 +45,12 @@ pub(super) fn start_dev(dir: &Path, arguments: &[&str]) -> (Process, String) {
 }
 
 /// The object that `tollgate dev --output json` printed, without any log lines around it.
-pub(super) fn greeting(printed: &str) -> Value {
+pub(crate) fn greeting(printed: &str) -> Value {
     let (start, end) = (printed.find("{\n").unwrap(), printed.find("\n}\n").unwrap());
     serde_json::from_str(&printed[start..end + 2]).unwrap()
 }
 
-pub(super) fn address(text: &Value) -> SocketAddr {
+pub(crate) fn address(text: &Value) -> SocketAddr {
     text.as_str().unwrap().parse().unwrap()
 }
 
