@@ -293,6 +293,22 @@ impl ServerConfig {
     /// # Errors
     /// [`ConfigError`].
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
+        let base = path.parent().unwrap_or(Path::new(""));
+        Self::load_with(path, base, |text| {
+            toml::from_str(text).map_err(|error| error.to_string())
+        })
+    }
+
+    /// Like [`Self::load`], but `parse` turns the file's text into the configuration, so it can add
+    /// settings from elsewhere. Relative paths start at `base`.
+    ///
+    /// # Errors
+    /// [`ConfigError`].
+    pub fn load_with(
+        path: &Path,
+        base: &Path,
+        parse: impl FnOnce(&str) -> Result<Self, String>,
+    ) -> Result<Self, ConfigError> {
         let failed = |source| ConfigError::Read {
             path: path.to_owned(),
             source,
@@ -305,11 +321,11 @@ impl ServerConfig {
             });
         }
         let text = std::fs::read_to_string(path).map_err(failed)?;
-        let mut config: Self = toml::from_str(&text).map_err(|error| ConfigError::Toml {
+        let mut config = parse(&text).map_err(|reason| ConfigError::Toml {
             path: path.to_owned(),
-            reason: error.to_string().trim_end().to_owned(),
+            reason: reason.trim_end().to_owned(),
         })?;
-        config.rebase(path.parent().unwrap_or(Path::new("")));
+        config.rebase(base);
         config.validate()?;
         Ok(config)
     }

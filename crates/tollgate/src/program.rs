@@ -4,19 +4,15 @@
 //! compiling it twice.
 
 use crate::cli::args::{Cli, Command};
-use crate::cli::log_filter;
+use crate::cli::logging::Log;
 use crate::cli::output::{self, Exit, Failure};
 use crate::commands;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ColorChoice, CommandFactory, FromArgMatches, ValueEnum};
 use clap_complete::Shell;
 use std::ffi::OsString;
-use std::io::IsTerminal;
 use std::process::ExitCode;
 use tollgate_core::version::CLUSTER_VERSION;
-
-/// The environment variable that holds the log filter, in the syntax of `tracing`.
-const LOG_VARIABLE: &str = "TOLLGATE_LOG";
 
 /// The default log filter: Tollgate's own events, and only warnings from its dependencies.
 const LOG_DEFAULT: &str = "info,openraft=warn,quinn=warn,sled=warn";
@@ -24,10 +20,6 @@ const LOG_DEFAULT: &str = "info,openraft=warn,quinn=warn,sled=warn";
 /// The default of `dev`, whose own output must not be buried under the node's and the edge's.
 /// openraft warns of ordinary races in an election, which mean nothing in a cluster of one node.
 const LOG_DEV: &str = "warn,openraft=error";
-
-/// Silences openraft's heartbeat warnings, unless the user's filter names this target. The node
-/// logs a failing heartbeat once, while openraft would log it a dozen times a second.
-const LOG_QUIET: &str = "openraft::core::heartbeat=error";
 
 /// Runs the command given on the command line and returns one of the codes of [`Exit`].
 #[must_use]
@@ -45,24 +37,11 @@ pub fn main_up_to_version(version: u32) -> ExitCode {
         Command::Dev(_) => LOG_DEV,
         _ => LOG_DEFAULT,
     };
-    let filter = std::env::var(LOG_VARIABLE).unwrap_or_else(|_| default.to_owned());
-    let (filter, warnings) = log_filter::checked(&filter, default);
-    for warning in warnings {
-        output::warn(format!("{LOG_VARIABLE}: {warning}"));
-    }
-    tracing_subscriber::fmt()
-        .with_env_filter(format!("{LOG_QUIET},{filter}"))
-        .with_ansi(output::is_coloured(
-            cli.color,
-            std::io::stderr().is_terminal(),
-            std::env::var_os("NO_COLOR").as_deref(),
-        ))
-        .with_writer(std::io::stderr)
-        .init();
+    let log = Log::start(default, cli.color);
     match run(&cli, version) {
         Ok(()) => ExitCode::from(Exit::Ok as u8),
         Err(failure) => {
-            output::complain(&failure);
+            log.report(&failure);
             ExitCode::from(failure.exit as u8)
         }
     }
@@ -130,6 +109,7 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
         Command::Node { command } => on_runtime(commands::node::run(cli.output, command)),
         Command::Explain(args) => on_runtime(commands::explain::run(cli.output, args)),
         Command::Cluster { command } => on_runtime(commands::cluster::run(cli.output, command)),
+        Command::Deploy(command) => commands::deploy::run(cli.output, command),
         Command::Usage(args) => on_runtime(commands::inspect::usage(cli.output, args)),
         Command::Accounts(args) => on_runtime(commands::inspect::accounts(cli.output, args)),
         Command::Credit { command } => on_runtime(commands::credit::run(cli.output, command)),

@@ -92,7 +92,7 @@ pub(crate) const CI: &[Step] = &[
         program: "sh",
         args: &[
             "-c",
-            "shellcheck .ci/* && luacheck --no-color cluster benches",
+            "shellcheck .ci/* cluster/debian/build cluster/debian/p* && luacheck --no-color cluster benches",
         ],
         ..CARGO
     },
@@ -120,7 +120,7 @@ pub(crate) const CI: &[Step] = &[
         program: "sh",
         args: &[
             "-c",
-            ".ci/install-signer && target/signer/bin/ruff check --no-cache --line-length 120 tests/tools/signatures clients/python",
+            ".ci/install-signer && target/signer/bin/ruff check --no-cache --line-length 120 tests/tools/signatures clients/python tests/tools/deployment",
         ],
         ..CARGO
     },
@@ -181,6 +181,13 @@ pub(crate) const CI: &[Step] = &[
         shows: "all tests pass at their small sizes; this is the README's test command",
         args: &["test", "--workspace", "--no-fail-fast"],
         ..TESTS
+    },
+    Step {
+        name: "deployment",
+        shows: "the systemd units, the Debian package, the Compose file and the Helm chart pass their static checks",
+        before: TEST_BUILD,
+        program: ".ci/check-deployment",
+        ..CARGO
     },
     Step {
         name: "loom",

@@ -4,4 +4,6 @@ pub mod args;
 pub mod audit_file;
 pub mod host;
 pub(crate) mod log_filter;
+pub(crate) mod logging;
 pub mod output;
+pub(crate) mod settings;

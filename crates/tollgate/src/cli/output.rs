@@ -64,7 +64,7 @@ A node can also exit with:
   76  The node was removed from its cluster
 
 Logs go to stderr. Set TOLLGATE_LOG to filter them, such as TOLLGATE_LOG=debug or
-TOLLGATE_LOG=info,tollgate_node=debug.";
+TOLLGATE_LOG=info,tollgate_node=debug. Set TOLLGATE_LOG_FORMAT=json for JSON lines.";
 
 /// Returns whether to use color. In `auto` mode, a non-empty `NO_COLOR` turns it off (see
 /// no-color.org).

@@ -1,8 +1,8 @@
-//! `tollgate cluster`: raises the cluster version.
+//! `tollgate cluster`: writes the files of a new cluster, or raises the cluster version.
 
 use super::change::post;
 use crate::admin::client::AdminClient;
-use crate::cli::args::Cluster;
+use crate::cli::args::{Change, Cluster, Reach};
 use crate::cli::output::{Failure, Format, show};
 use serde_json::{Value, json};
 
@@ -12,9 +12,16 @@ pub const UPGRADE_PATH: &str = "/admin/v1/cluster/upgrade";
 /// Runs the command.
 ///
 /// # Errors
-/// Fails with the names of the members that are too old or cannot be reached.
+/// `init` fails if an option is wrong or a file cannot be written. `upgrade` fails with the names
+/// of the members that are too old or cannot be reached.
 pub async fn run(format: Format, command: &Cluster) -> Result<(), Failure> {
-    let Cluster::Upgrade { change, admin } = command;
+    match command {
+        Cluster::Init(args) => super::deploy::init::run(format, args),
+        Cluster::Upgrade { change, admin } => upgrade(format, change, admin).await,
+    }
+}
+
+async fn upgrade(format: Format, change: &Change, admin: &Reach) -> Result<(), Failure> {
     let client = AdminClient::from_args(admin).await?;
     let body = json!({ "reason": change.reason });
     let done = post(&client, UPGRADE_PATH, change, &body).await?;

@@ -2,8 +2,8 @@
 
 use crate::cli::args::Config;
 use crate::cli::output::Failure;
+use crate::cli::settings::{EDGE_PREFIX, Environment, parse_toml};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::time::Duration;
 use tollgate_edge::{Edge, EdgeConfig, EdgeError};
@@ -44,6 +44,9 @@ impl EdgeFile {
 /// usage is left unreported at the end.
 pub async fn run(args: &Config) -> Result<(), Failure> {
     let file = load(&args.config)?;
+    Environment::read(EDGE_PREFIX)
+        .map_err(Failure::usage)?
+        .log();
     let terminated = super::terminated()?;
     tollgate_gateway::raise_open_file_limit();
     let edge = connect(file.edge.clone()).await?;
@@ -105,7 +108,7 @@ pub(super) async fn serve(
     Ok(())
 }
 
-/// Reads the file of an edge.
+/// Reads the configuration of an edge from its file and from the environment.
 ///
 /// # Errors
 /// [`Failure`] naming the file and what is wrong in it.
@@ -114,9 +117,9 @@ pub fn load(path: &Path) -> Result<EdgeFile, Failure> {
         Failure::usage(format!("the configuration {}: {e}", path.display()))
     };
     let text = std::fs::read_to_string(path).map_err(|e| wrong(&e))?;
-    let mut file: EdgeFile = parse(&text).map_err(|e| wrong(&e))?;
-    // Paths are relative to the file.
-    let base = path.parent().unwrap_or(Path::new(""));
+    let environment = Environment::read(EDGE_PREFIX).map_err(Failure::usage)?;
+    let base = environment.base_directory(path).map_err(Failure::usage)?;
+    let mut file: EdgeFile = environment.parse(&text).map_err(|e| wrong(&e))?;
     let tls = &mut file.edge.tls;
     for path in [&mut tls.ca, &mut tls.certificate, &mut tls.key] {
         *path = base.join(&*path);
@@ -149,19 +152,7 @@ pub(super) fn load_oauth(path: &Path) -> Result<OAuthConfig, Failure> {
         Failure::usage(format!("--oauth-config {}: {e}", path.display()))
     };
     let text = std::fs::read_to_string(path).map_err(|e| wrong(&e))?;
-    let OAuthFile { mut oauth } = parse(&text).map_err(|e| wrong(&e))?;
+    let OAuthFile { mut oauth } = parse_toml(&text).map_err(|e| wrong(&e))?;
     oauth.resolve_paths(path.parent().unwrap_or(Path::new("")));
     Ok(oauth)
-}
-
-/// Parses TOML. An error shows the wrong line, unless the file may hold a client secret.
-fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    toml::from_str(text).map_err(|error| {
-        if !text.contains("introspection") && !text.contains("secret") {
-            return error.to_string();
-        }
-        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-        let line = before.filter(|byte| *byte == b'\n').count() + 1;
-        format!("line {line}: {}", error.message())
-    })
 }

@@ -182,6 +182,10 @@ pub async fn accounts(format: Format, args: &Accounts) -> Result<(), Failure> {
 /// # Errors
 /// Fails if no node responds, or if none of those that respond can reach a majority.
 pub async fn status(format: Format, args: &Status) -> Result<(), Failure> {
+    if let Some(limit) = args.wait {
+        let nodes = super::deploy::wait::until_in_service(&args.admin, limit).await?;
+        return show(format, &nodes, |nodes| to_text(nodes));
+    }
     let client = AdminClient::from_args(&args.admin).await?;
     let mut nodes: Vec<Value> = Vec::new();
     let mut last = None;

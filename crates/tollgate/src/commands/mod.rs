@@ -10,6 +10,7 @@ mod change;
 pub mod cluster;
 pub mod credit;
 pub mod demo;
+pub mod deploy;
 pub mod dev;
 pub mod edge;
 pub mod events;

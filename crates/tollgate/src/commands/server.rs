@@ -2,6 +2,8 @@
 
 use crate::cli::args::Server;
 use crate::cli::output::{Exit, Failure};
+use crate::cli::settings::{Environment, NODE_PREFIX};
+use std::path::Path;
 use tollgate_core::version::CLUSTER_VERSION;
 use tollgate_node::config::ServerConfig;
 use tollgate_node::fatal::EXIT_REMOVED;
@@ -23,10 +25,20 @@ pub async fn run(args: &Server) -> Result<(), Failure> {
 /// Runs a node that supports no cluster version above `version`.
 pub(crate) async fn run_up_to_version(args: &Server, version: u32) -> Result<(), Failure> {
     tollgate_node::clock::shift_wall(i64::from(args.clock_ahead) * 1000);
-    let config = ServerConfig::load(&args.file.config).map_err(Failure::usage)?;
+    let config = load(&args.file.config)?;
+    Environment::read(NODE_PREFIX)
+        .map_err(Failure::usage)?
+        .log();
     tollgate_node::server::run_up_to_version(config, version)
         .await
         .map_err(failure)
+}
+
+/// Reads a node's configuration from its file and from the environment.
+pub(super) fn load(path: &Path) -> Result<ServerConfig, Failure> {
+    let environment = Environment::read(NODE_PREFIX).map_err(Failure::usage)?;
+    let base = environment.base_directory(path).map_err(Failure::usage)?;
+    ServerConfig::load_with(path, base, |text| environment.parse(text)).map_err(Failure::usage)
 }
 
 /// Converts a node's error into a failure with the matching exit code.

@@ -1,4 +1,5 @@
 //! End-to-end tests of billing, deliveries, access control and the rest of the admin API.
 
 mod console;
+mod deploy;
 mod edges;

@@ -1,10 +1,12 @@
 //! Options of the commands that set up and run a cluster: `demo`, `server`, `edge`, `certs`, `node`,
 //! `cluster` and `status`.
 
-use super::{Change, Reach, duration};
+use super::{Change, ClusterInit, Reach, duration};
+use crate::cli::settings::NO_FILE;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::time::Duration;
 
 /// Options of `demo`.
 #[derive(Debug, Args)]
@@ -27,7 +29,10 @@ pub struct Demo {
 pub struct Config {
     /// The TOML configuration file. See docs/reference/configuration.md for its fields and
     /// docs/operations/deploy.md for a complete setup.
-    #[arg(long, short = 'c')]
+    ///
+    /// Variables such as TOLLGATE_NODE__LISTEN__QUIC or TOLLGATE_EDGE__HTTP__LISTEN override the
+    /// file. Without a file, all settings come from such variables.
+    #[arg(long, short = 'c', default_value = NO_FILE, hide_default_value = true)]
     pub config: PathBuf,
 }
 
@@ -173,6 +178,11 @@ pub enum Cluster {
         #[command(flatten)]
         admin: Reach,
     },
+    /// Write the certificates and configuration files of a new cluster.
+    ///
+    /// Each node and each edge gets a directory to copy to its host. The command contacts no host.
+    /// See docs/operations/deploy.md.
+    Init(ClusterInit),
 }
 
 /// The `ID=HOST:PORT` argument of `node add`.
@@ -203,4 +213,11 @@ pub struct Status {
     /// The connection to the admin API. Every address is queried.
     #[command(flatten)]
     pub admin: Reach,
+    /// Wait until every given node is in service, for one minute or for the given time, such as 5m.
+    ///
+    /// A node is in service when it votes, is in contact with a majority, and has slots or is
+    /// drained. Every slot must also have an issuer. If the time runs out, the exit code is 6.
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1m",
+        value_parser = duration::wait)]
+    pub wait: Option<Duration>,
 }

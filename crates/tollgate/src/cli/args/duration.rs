@@ -1,6 +1,6 @@
 //! Parses the options that take a duration, and checks their ranges.
 //!
-//! All of them accept the spellings of [`tollgate_core::duration::parse`]. `--reorder` and
+//! All of them accept the spellings of [`tollgate_core::duration::parse`]. `--reorder`, `--wait` and
 //! `--clock-ahead` also accept a bare number of seconds.
 
 use std::fmt;
@@ -61,6 +61,15 @@ pub(super) fn reorder(text: &str) -> Result<u32, String> {
 pub(super) fn clock_ahead(text: &str) -> Result<i32, String> {
     i32::try_from(seconds(text)?)
         .map_err(|_| format!("expected between {} and {} seconds", i32::MIN, i32::MAX))
+}
+
+/// Parses `status --wait`.
+pub(super) fn wait(text: &str) -> Result<Duration, String> {
+    u64::try_from(seconds(text)?)
+        .ok()
+        .filter(|seconds| (1..=DAY_MS / 1000).contains(seconds))
+        .map(Duration::from_secs)
+        .ok_or_else(|| "expected between 1s and 24h".to_owned())
 }
 
 /// Parses a bare number of seconds, or a duration of whole seconds. Either may have a sign.

@@ -7,6 +7,7 @@ mod billing;
 mod catalog;
 mod cluster;
 mod connection;
+mod deploy;
 mod duration;
 mod explain;
 mod ledger;
@@ -18,6 +19,7 @@ pub use billing::{Credit, Events};
 pub use catalog::{Apply, Export, Import, Key, KeyImport, Keys};
 pub use cluster::{Certs, Cluster, Config, DAYS_MAX, Demo, NewNode, Node, Server, Status};
 pub use connection::{Admin, Change, Reach};
+pub use deploy::{ClusterInit, ConfigCheck, ConfigCommand, Deploy, ProcessKind};
 pub use duration::Overlap;
 pub use explain::Explain;
 pub use ledger::{Accounts, Audit, Usage, WriteOff};
@@ -114,12 +116,15 @@ pub enum Command {
     /// Nothing is counted, and the key is never printed. The exit code is 0 whether the request
     /// would be allowed or refused.
     Explain(Explain),
-    /// Raise the cluster version after an upgrade.
+    /// Write the files of a new cluster, or raise the cluster version after an upgrade.
     Cluster {
         /// The subcommand to run.
         #[command(subcommand)]
         command: Cluster,
     },
+    /// The commands that prepare a deployment.
+    #[command(flatten)]
+    Deploy(Deploy),
     /// Show metered usage.
     Usage(Usage),
     /// Show quota accounts with their settled units, outstanding units and limits.

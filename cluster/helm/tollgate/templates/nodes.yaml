@@ -1,0 +1,78 @@
+{{- $name := include "tollgate.name" . -}}
+{{- $node := list . "node" -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}-node
+  labels: {{- include "tollgate.labels" $node | nindent 4 }}
+spec:
+  serviceName: {{ $name }}-node
+  replicas: {{ len .Values.nodes.ids }}
+  # No node of a new cluster is ready until all of them run.
+  podManagementPolicy: Parallel
+  # A restarted node gets time to take its slots back before the next one stops.
+  minReadySeconds: 20
+  selector:
+    matchLabels: {{- include "tollgate.labels" $node | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "tollgate.labels" $node | nindent 8 }}
+      annotations: {{ toJson .Values.nodes.podAnnotations }}
+    spec:
+      {{- include "tollgate.pod" $node | nindent 6 }}
+      {{- with .Values.nodes.separateBy }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: {{ quote . }}
+              labelSelector:
+                matchLabels: {{- include "tollgate.labels" $node | nindent 18 }}
+      {{- end }}
+      containers:
+        - name: node
+          args: [server, --config, "/etc/tollgate/config/$(POD_NAME).toml"]
+          {{- include "tollgate.container" $node | nindent 10 }}
+          ports:
+            - {name: quic, containerPort: 7100, protocol: UDP}
+            - {name: admin, containerPort: 7200}
+            - {name: metrics, containerPort: 7300}
+          # A node with much data may need minutes to verify it and replay its log.
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 5
+            failureThreshold: 180
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 3
+  volumeClaimTemplates:
+    - {{- include "tollgate.volumeClaim" $node | nindent 6 }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-node
+  labels: {{- include "tollgate.labels" $node | nindent 4 }}
+spec:
+  clusterIP: None
+  # The nodes must find each other before they can become ready.
+  publishNotReadyAddresses: true
+  selector: {{- include "tollgate.labels" $node | nindent 4 }}
+  ports:
+    - {name: quic, port: 7100, protocol: UDP}
+    - {name: admin, port: 7200}
+    - {name: metrics, port: 7300}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}-node
+  labels: {{- include "tollgate.labels" $node | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "tollgate.labels" $node | nindent 6 }}

@@ -1,0 +1,58 @@
+# The cluster's name, as in its certificates. It can never change.
+cluster: tollgate
+
+image:
+  # No image is published. Build cluster/Containerfile, and push it to your own registry.
+  repository: ""
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# `json` or `text`.
+logFormat: json
+
+# The DNS domain of the Kubernetes cluster.
+clusterDomain: cluster.local
+
+nodes:
+  # The node id of each pod, in the order of the pods. Use three or five. Never reuse an id.
+  ids: [1, 2, 3]
+  # Those of `ids` that were not there at the first start. They wait for `tollgate node add`.
+  added: []
+  # An existing Secret with ca.pem and pepper, and with node-ID.pem and node-ID.key for each id.
+  secret: tollgate-nodes
+  storage:
+    size: 20Gi
+    # Empty means the default class. Every change waits for a sync of these disks.
+    className: ""
+  # Further settings, such as {name: TOLLGATE_NODE__STORAGE__CACHE_MIB, value: "256"}.
+  env: []
+  resources:
+    requests: {cpu: 500m, memory: 512Mi}
+  # No two nodes run where this label has the same value. Empty allows it, for a trial.
+  separateBy: kubernetes.io/hostname
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+
+edges:
+  # 0 leaves the edges out, if you run them as sidecars or embed them.
+  replicas: 2
+  # An existing Secret with ca.pem, and with edge-N.pem and edge-N.key for each pod, from 0.
+  secret: tollgate-edges
+  # Each edge has a volume for its journal.
+  storage:
+    size: 1Gi
+    className: ""
+  # Whether to listen on port 8082 for Envoy.
+  grpc: false
+  # If this is set, port 8080 is a reverse proxy for the API at this URL.
+  upstream: ""
+  # Further settings, such as {name: TOLLGATE_EDGE__HTTP__TRUSTED_PROXIES, value: '["10.0.0.0/8"]'}.
+  env: []
+  resources:
+    requests: {cpu: 250m, memory: 128Mi}
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}

@@ -1,0 +1,73 @@
+//! Sets up the log on standard error, as text or as one JSON object per line.
+
+use super::log_filter;
+use super::output::{self, Failure};
+use clap::ColorChoice;
+use std::io::IsTerminal;
+
+/// The environment variable that holds the log filter, in the syntax of `tracing`.
+const FILTER_VARIABLE: &str = "TOLLGATE_LOG";
+
+/// The environment variable that chooses between `text` and `json`.
+const FORMAT_VARIABLE: &str = "TOLLGATE_LOG_FORMAT";
+
+/// Silences openraft's heartbeat warnings, unless the user's filter names this target. The node
+/// logs a failing heartbeat once, while openraft would log it a dozen times a second.
+const QUIET: &str = "openraft::core::heartbeat=error";
+
+/// The target of the messages that the text format prints outside the log. No filter hides them.
+const ALWAYS: &str = "tollgate::process";
+
+/// The format of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Log {
+    Text,
+    Json,
+}
+
+impl Log {
+    /// Installs the global subscriber. A wrong variable causes a warning and is ignored.
+    pub(crate) fn start(default_filter: &str, color: ColorChoice) -> Self {
+        let filter = std::env::var(FILTER_VARIABLE).unwrap_or_else(|_| default_filter.to_owned());
+        let (filter, warnings) = log_filter::checked(&filter, default_filter);
+        let format = std::env::var_os(FORMAT_VARIABLE).unwrap_or_default();
+        let builder = tracing_subscriber::fmt().with_writer(std::io::stderr);
+        if format == "json" {
+            let filter = format!("{ALWAYS}=warn,{QUIET},{filter}");
+            builder.json().with_env_filter(filter).init();
+            for warning in warnings {
+                tracing::warn!(target: ALWAYS, "{FILTER_VARIABLE}: {warning}");
+            }
+            return Self::Json;
+        }
+        if !format.is_empty() && format != "text" {
+            output::warn(format!(
+                "{FORMAT_VARIABLE}: found `{}`, expected `text` or `json`. Logging as text",
+                format.display()
+            ));
+        }
+        for warning in warnings {
+            output::warn(format!("{FILTER_VARIABLE}: {warning}"));
+        }
+        builder
+            .with_env_filter(format!("{QUIET},{filter}"))
+            .with_ansi(output::is_coloured(
+                color,
+                std::io::stderr().is_terminal(),
+                std::env::var_os("NO_COLOR").as_deref(),
+            ))
+            .init();
+        Self::Text
+    }
+
+    /// Reports the failure that ends the process.
+    pub(crate) fn report(self, failure: &Failure) {
+        match self {
+            Self::Text => output::complain(failure),
+            Self::Json => {
+                let exit_code = failure.exit as u8;
+                tracing::error!(target: ALWAYS, exit_code, "{}", failure.message);
+            }
+        }
+    }
+}

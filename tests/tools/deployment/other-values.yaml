@@ -1,0 +1,20 @@
+# Values that turn on every optional part of the chart. Of five nodes, node 2 was replaced by node 6.
+logFormat: text
+image:
+  tag: "1.2.3"
+  pullSecrets: [{name: registry}]
+nodes:
+  ids: [1, 6, 3, 4, 5]
+  added: [6]
+  separateBy: ""
+  storage: {className: fast}
+  env: [{name: TOLLGATE_NODE__STORAGE__CACHE_MIB, value: "256"}]
+  nodeSelector: {disk: ssd}
+  tolerations: [{key: dedicated, operator: Exists}]
+  podAnnotations: {prometheus.io/port: "7300"}
+edges:
+  replicas: 1
+  grpc: true
+  upstream: http://api:3000
+  env: [{name: TOLLGATE_EDGE__HTTP__TRUSTED_PROXIES, value: '["10.0.0.0/8"]'}]
+  podAnnotations: {prometheus.io/port: "8081"}
