@@ -921,3 +921,56 @@ fn a_refusal_that_a_recall_overtakes_is_not_about_what_was_handed_in() {
     let refusal = cell.1.get().unwrap();
     assert!(refusal.refuses(Mono(4), 11) && !refusal.refuses(Mono(4), 10));
 }
+
+#[test]
+fn a_surrender_that_was_lost_before_its_opening_was_replaced_is_not_held_for_ever() {
+    let mut cluster = Cluster::new(10, 1);
+    let (mut lessee, owner) = lessee_of(cluster.edges[0], 1);
+    lessee.open(Mono(0), &account(), TestCell::default(), None);
+    lessee.handle_want(Mono(0), &account(), 4);
+    let asked = sent(&mut lessee, Mono(0)).unwrap();
+    let number = asked.lease_no.0;
+    cluster.lease(Mono(0), 0, asked);
+    let Some(Output::Answer(answer)) = cluster.run_until_quiet(Mono(1)).pop() else {
+        panic!("no grant")
+    };
+    lessee.handle_answer(Mono(1), owner, &answer);
+    // Returns what the edge says that it holds, and the line that it sends.
+    let recall = |lessee: &mut Lessee<TestCell>, keep| {
+        let recall = Recall {
+            slot: slot(),
+            epoch: Epoch(1),
+            account: account(),
+            number: 1,
+            keep,
+        };
+        lessee.handle_recall(Mono(2), owner, &recall);
+        let (mut units, mut line) = (None, None);
+        while let Some(output) = lessee.poll(Mono(2)) {
+            match output {
+                lessee::Output::Held { held, .. } => units = Some(held.held),
+                lessee::Output::Lease { lease, .. } => line = Some(lease.slots[0].lines[0].clone()),
+                other => panic!("{other:?}"),
+            }
+        }
+        (units.unwrap(), line)
+    };
+    let lost = recall(&mut lessee, 0).1.unwrap();
+    assert_eq!(lost.surrendered_total, 4);
+    let stale = granted(1, number, 4, LeaseState::Stale);
+    lessee.handle_slot_answer(Mono(2), owner, Revision::default(), &stale);
+
+    let (held, repeated) = recall(&mut lessee, Recall::COUNT);
+    assert_eq!(held, 4, "the surrender may still arrive");
+    let taken = cluster.lease(Mono(2), 0, repeated.unwrap());
+    assert_eq!(taken.surrendered_total, 4);
+    let answer = SlotAnswer {
+        slot: slot(),
+        outcome: SlotOutcome::Lines {
+            epoch: Epoch(1),
+            lines: vec![taken],
+        },
+    };
+    lessee.handle_slot_answer(Mono(2), owner, Revision::default(), &answer);
+    assert_eq!(recall(&mut lessee, Recall::COUNT), (0, None));
+}

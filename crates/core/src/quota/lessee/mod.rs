@@ -16,6 +16,7 @@
 //!   the units in the cell are declared as `carried`.
 
 mod bundle;
+mod last_word;
 mod row;
 mod rows;
 mod unsent;
@@ -27,8 +28,8 @@ use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::planted::planted;
 use crate::protocol::message::{
-    AnswerLine, Held, Lease, LeaseAnswer, LeaseState, Recall, Route, SlotAnswer, SlotLease,
-    SlotOutcome,
+    AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, Route, SlotAnswer,
+    SlotLease, SlotOutcome,
 };
 use bundle::Bundles;
 use row::Row;
@@ -435,6 +436,7 @@ impl<C: Cell> Lessee<C> {
         let Some(row) = self.rows.get_mut(&line.account) else {
             return;
         };
+        row.note_last_answer(epoch, line);
         row.note_crossed(epoch, line.lease_no, false);
         if !row.takes(epoch, line.lease_no) {
             return self.take_late_grant(epoch, line);
@@ -530,7 +532,7 @@ impl<C: Cell> Lessee<C> {
             owner: Some(from),
         };
         self.handle_routes(now, &[route]);
-        let (mut held, mut surrenders) = (0, false);
+        let (mut held, mut surrenders, mut last_word) = (0, false, None);
         let (mut lease_no, mut granted_seen) = (LeaseNo(0), 0);
         let current = self
             .routes
@@ -550,7 +552,8 @@ impl<C: Cell> Lessee<C> {
                 row.stand_for_a_census(self.last_lease_no);
             }
             if only_counts {
-                held = row.surrendered_unconfirmed();
+                held = row.surrendered_unconfirmed(recall.epoch);
+                last_word = row.last_word(recall.epoch, &recall.account);
             } else {
                 if row.cannot_state_its_cell() {
                     self.last_lease_no = self.last_lease_no.next();
@@ -578,17 +581,25 @@ impl<C: Cell> Lessee<C> {
             granted_seen,
         };
         self.outputs.push_back(Output::Held { to: from.0, held });
+        if let Some(line) = last_word {
+            self.send_line(from.0, recall, line);
+        }
     }
 
     fn send_now(&mut self, now: Mono, to: NodeId, recall: &Recall) {
         let Some(row) = self.rows.get_mut(&recall.account) else {
             return;
         };
-        let lines = vec![row.line(now, &recall.account)];
+        let line = row.line(now, &recall.account);
         if let Some(at) = row.due_at() {
             // Said again until it is answered.
             self.unsent.insert(recall.account.clone(), at);
         }
+        self.send_line(to, recall, line);
+    }
+
+    fn send_line(&mut self, to: NodeId, recall: &Recall, line: LeaseLine) {
+        let lines = vec![line];
         let slots = vec![SlotLease {
             slot: recall.slot,
             epoch: recall.epoch,

@@ -4,6 +4,7 @@
 //! row uses one lease number, and all totals count from its start. The parent module handles lease
 //! numbers, routes and messages.
 
+use super::last_word::LastWord;
 use super::{Cell, Refusal};
 use crate::base::ids::{Boot, Epoch, LeaseNo, Revision, Units};
 use crate::base::time::Mono;
@@ -87,9 +88,8 @@ pub(super) struct Row<C> {
     /// Openings that this one replaced: grants of them may still be on their way. The oldest makes
     /// room.
     left: Vec<Left>,
-    /// What was handed in under those of this epoch and no answer spoke of: it may still be
-    /// counted.
-    unanswered: Units,
+    /// What was surrendered under those and has no answer yet.
+    last_word: Option<LastWord>,
     /// The most that the issuer has said is left before overage, since the catalog last changed.
     remaining: Units,
     /// Smoothed use in units per second, and the last sample's time and count.
@@ -127,7 +127,7 @@ impl<C: Cell> Row<C> {
             surrender_said: 0,
             closing: false,
             left: Vec::new(),
-            unanswered: 0,
+            last_word: None,
             remaining: 0,
             demand: 0,
             sampled: (now, used),
@@ -198,10 +198,16 @@ impl<C: Cell> Row<C> {
             self.leave(replaced, self.lease_no, self.granted_seen);
         }
         let unanswered = self.surrender_said.saturating_sub(self.surrender_taken);
-        self.unanswered = match self.epoch {
-            Some(before) if before == epoch => self.unanswered.saturating_add(unanswered),
-            _ => 0,
-        };
+        if unanswered > 0 && self.epoch == Some(epoch) {
+            self.last_word = Some(LastWord {
+                epoch,
+                lease_no: self.lease_no,
+                carried: self.carried,
+                granted_seen: self.granted_seen,
+                surrendered_total: self.surrender_said,
+                unanswered: unanswered.saturating_add(self.unanswered(epoch)),
+            });
+        }
         let (surrendered, lost) = (
             self.surrendered_total,
             self.surrendered_total.saturating_sub(self.surrender_taken),
@@ -444,10 +450,30 @@ impl<C: Cell> Row<C> {
         self.taken = self.taken.max(last_drawn);
     }
 
-    /// The surrendered units that the issuer may not have counted yet.
-    pub(super) fn surrendered_unconfirmed(&self) -> Units {
+    /// The surrendered units that the issuer of `epoch` may not have counted yet.
+    pub(super) fn surrendered_unconfirmed(&self, epoch: Epoch) -> Units {
         let handed_in = self.surrendered_total.saturating_sub(self.surrender_taken);
-        handed_in.saturating_add(self.unanswered)
+        handed_in.saturating_add(self.unanswered(epoch))
+    }
+
+    fn unanswered(&self, epoch: Epoch) -> Units {
+        let word = self.last_word.filter(|word| word.epoch == epoch);
+        word.map_or(0, |word| word.unanswered)
+    }
+
+    /// The line that repeats the unanswered surrender of a replaced opening, if there is one.
+    pub(super) fn last_word(&self, epoch: Epoch, account: &AccountId) -> Option<LeaseLine> {
+        let stands = |word: &LastWord| !self.unbound() && self.lease_no == word.lease_no;
+        let word = self
+            .last_word
+            .filter(|word| word.epoch == epoch && !stands(word));
+        word.map(|word| word.line(account))
+    }
+
+    /// Forgets the surrender of a replaced opening, if this answer settles it.
+    pub(super) fn note_last_answer(&mut self, epoch: Epoch, line: &AnswerLine) {
+        self.last_word
+            .take_if(|word| word.is_settled_by(epoch, line));
     }
 
     /// Takes in what was granted under an opening that another replaced, and came late; answers how
