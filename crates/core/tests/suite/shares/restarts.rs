@@ -259,3 +259,14 @@ fn a_customer_created_after_a_crash_has_its_whole_burst() {
     pair.start_edge();
     assert_eq!(pair.admitted_of(12), 10);
 }
+
+#[test]
+fn the_only_edge_of_a_slow_rate_gets_its_next_unit_on_time() {
+    let mut pair = Pair::new();
+    pair.create_customer("forfeit");
+    pair.start_edge();
+    assert_eq!(pair.admitted_of(12), 10);
+    // A unit takes 360 s, of which 12 have passed. The edge allows 1% for the drift of its clock.
+    assert_eq!(pair.admitted_of(340), 0);
+    assert_eq!(pair.admitted_of(14), 1);
+}
