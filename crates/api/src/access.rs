@@ -145,6 +145,10 @@ pub struct AccessReason {
 pub struct PendingChange {
     /// The id of the change request.
     pub change: u64,
+    /// The ids of all change requests, if the call made one for each of its parts. Only an import of
+    /// keys and a write-off of lost units do that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<u64>,
     /// Always `pending`.
     pub status: String,
     /// The kinds of resource in the change that need approval.

@@ -32,6 +32,12 @@ impl Problem {
         Self::new(StatusCode::ACCEPTED, "about:blank", "Accepted", "")
     }
 
+    /// The value of a member that [`Self::with`] has added.
+    #[must_use]
+    pub fn member(&self, name: &str) -> Option<&Value> {
+        self.0.members.get(name)
+    }
+
     /// True if this was made by [`Self::accepted`].
     #[must_use]
     pub fn is_accepted(&self) -> bool {

@@ -41,7 +41,10 @@ pub fn main_up_to_version(version: u32) -> ExitCode {
     match run(&cli, version) {
         Ok(()) => ExitCode::from(Exit::Ok as u8),
         Err(failure) => {
-            log.report(&failure);
+            match &failure.pending {
+                Some(pending) => output::show_pending(cli.output, pending, &failure),
+                None => log.report(&failure),
+            }
             ExitCode::from(failure.exit as u8)
         }
     }
@@ -116,6 +119,9 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
         Command::Events(args) => on_runtime(commands::events::run(cli.output, args)),
         Command::WriteOff(args) => on_runtime(commands::write_off::run(cli.output, args)),
         Command::Token { command } => on_runtime(commands::access::token::run(cli.output, command)),
+        Command::Change { command } => {
+            on_runtime(commands::access::change::run(cli.output, command))
+        }
         Command::Audit { command } => on_runtime(commands::audit::run(cli.output, command)),
         Command::Completions { shell } => completions(*shell),
         Command::Status(args) => on_runtime(commands::inspect::status(cli.output, args)),

@@ -6,4 +6,5 @@
     reason = "helpers of tests, which clippy does not see as such"
 )]
 
+mod access;
 mod dated_reports;

@@ -121,6 +121,7 @@ pub(super) async fn import(
     }
     let plan = plan.map_err(|problems| problem::invalid(&problems))?;
     if !query.dry_run {
+        let mut pending = Vec::new();
         for batch in batches(&plan.new) {
             let mut command = about.command(KeyChange::Import(batch).into());
             command.base_revision = base_revision.take();
@@ -129,8 +130,12 @@ pub(super) async fn import(
             if command.base_revision.is_none() {
                 command.idempotency_key = None;
             }
-            (revision, _) = judged(submit(&state, command).await?)?;
+            match submit(&state, command).await {
+                Err(response) if response.is_accepted() => pending.push(Err(response)),
+                reply => (revision, _) = judged(reply?)?,
+            }
         }
+        super::access::all_or_pending::<()>(pending)?;
     }
     let body = json!({
         "dry_run": query.dry_run, "revision": revision.to_string(), "imported": plan.new.len(),
@@ -210,7 +215,7 @@ pub(super) async fn create_shared_secret(
         terms,
         lifetime_ms,
     });
-    match submit(state, about.command(change.into())).await? {
+    match super::changes::submit_with_secret(state, about.command(change.into()), &secret).await? {
         AdminReply::KeyCreated { revision, key } => {
             // A retry gets the key of the first request. Its secret could be decrypted, but then
             // replaying a request would be a way to read it.

@@ -57,7 +57,7 @@ pub(super) async fn write_off_lost(
         (accounts, lost.count())
     };
     let write_offs = accounts.iter().map(|id| write_off(&state, &about, id));
-    let freed = futures::future::try_join_all(write_offs).await?;
+    let freed = super::access::all_or_pending(futures::future::join_all(write_offs).await)?;
     let units = freed.iter().flatten().copied();
     let units = units.fold(0, Units::saturating_add);
     Ok(Json(json!({

@@ -170,6 +170,12 @@ impl Pepper {
         SealingKey::new(self.hmac(b"tollgate signing secrets 1"))
     }
 
+    /// The seed of the Ed25519 key that signs audit checkpoints.
+    pub(crate) fn audit_signing_seed(&self) -> [u8; 32] {
+        // This label is not 32 bytes long either.
+        self.hmac(b"tollgate audit checkpoints 1")
+    }
+
     fn hmac(&self, message: &[u8]) -> [u8; 32] {
         let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.secret)
             .unwrap_or_else(|error| unreachable!("HMAC takes keys of any length: {error}"));

@@ -83,7 +83,7 @@ pub type Headers<'a> = [(&'static str, &'a str)];
 enum Tried {
     /// The body of a successful response.
     Answer(Bytes),
-    /// The node rejected the request, and every other node would too.
+    /// The node rejected the request or holds it for approval, and every other node would too.
     Refused(Failure),
     /// The request did not reach the node, or another node must handle it.
     NotReached(String),
@@ -488,6 +488,11 @@ async fn exchange(
 /// Classifies a response. A server error (no leader, a timeout, an internal fault) concerns only
 /// that node, so the other addresses are still worth trying.
 fn judged(addr: SocketAddr, status: StatusCode, body: Bytes) -> Tried {
+    if status == StatusCode::ACCEPTED
+        && let Ok(pending) = serde_json::from_slice(&body)
+    {
+        return Tried::Refused(Failure::pending(pending));
+    }
     if status.is_success() {
         return Tried::Answer(body);
     }

@@ -5,6 +5,7 @@
 //! itself is defined in [`tollgate_core::audit`].
 
 use crate::cli::output::Failure;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -176,12 +177,31 @@ impl AuditFile {
 /// # Errors
 /// Fails with the file name and the first invalid line.
 pub fn verify(path: &Path, anchor: Option<&Anchor>) -> Result<Head, Failure> {
-    let name = path.display();
-    let file = File::open(path).map_err(|e| Failure::usage(format!("{name}: {e}")))?;
-    verify_lines(BufReader::new(file), anchor).map_err(|e| Failure::failed(format!("{name}: {e}")))
+    verify_signed(path, anchor, &[])
 }
 
-fn verify_lines(mut lines: impl BufRead, anchor: Option<&Anchor>) -> Result<Head, String> {
+/// Like [`verify`], and the log must also contain each of the heads that checkpoints have signed.
+///
+/// # Errors
+/// Fails like [`verify`], or with the first checkpoint that the log does not match.
+pub fn verify_signed(
+    path: &Path,
+    anchor: Option<&Anchor>,
+    signed: &[Head],
+) -> Result<Head, Failure> {
+    let name = path.display();
+    let file = File::open(path).map_err(|e| Failure::usage(format!("{name}: {e}")))?;
+    verify_lines(BufReader::new(file), anchor, signed)
+        .map_err(|e| Failure::failed(format!("{name}: {e}")))
+}
+
+fn verify_lines(
+    mut lines: impl BufRead,
+    anchor: Option<&Anchor>,
+    signed: &[Head],
+) -> Result<Head, String> {
+    let mut unmatched: BTreeSet<Head> = signed.iter().copied().collect();
+    unmatched.remove(&FIRST);
     let mut head = FIRST;
     let mut line = Vec::new();
     for number in 1_u64.. {
@@ -196,6 +216,7 @@ fn verify_lines(mut lines: impl BufRead, anchor: Option<&Anchor>) -> Result<Head
             .map_err(|e| format!("line {number} is not an audit entry: {e}"))?;
         head = follow(head, std::slice::from_ref(&entry), anchor)
             .map_err(|e| format!("line {number}: {e}"))?;
+        unmatched.remove(&head);
         if serde_json::to_vec(&entry).ok().as_deref() != Some(text) {
             return Err(format!(
                 "line {number} differs from the exported form of audit entry {}, so it was \
@@ -204,7 +225,18 @@ fn verify_lines(mut lines: impl BufRead, anchor: Option<&Anchor>) -> Result<Head
             ));
         }
     }
-    reaches(head, anchor)
+    match unmatched.first() {
+        None => reaches(head, anchor),
+        Some((seq, _)) if *seq > head.0 => Err(format!(
+            "the log ends at entry {}, but a checkpoint has signed entry {seq}. Either its end is \
+             missing, or it was exported before the checkpoint was made",
+            head.0
+        )),
+        Some((seq, _)) => Err(format!(
+            "entry {seq} does not have the hash that a checkpoint has signed: the log was \
+             rewritten at or before that entry"
+        )),
+    }
 }
 
 #[cfg(test)]
@@ -283,7 +315,7 @@ mod tests {
             .map(|entry| serde_json::to_string(entry).unwrap())
             .collect();
         let verify = |lines: &[String], anchor: Option<&Anchor>| {
-            verify_lines((lines.join("\n") + "\n").as_bytes(), anchor)
+            verify_lines((lines.join("\n") + "\n").as_bytes(), anchor, &[])
         };
         let head = chain(5)[4].head();
         assert_eq!(verify(&lines, None), Ok(head));

@@ -15,6 +15,7 @@ use std::ffi::OsStr;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
+use tollgate_api::access::PendingChange;
 
 /// How results are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -35,6 +36,8 @@ pub enum Exit {
     Failed = 1,
     /// An option or a file is invalid.
     Usage = 2,
+    /// The change was not made yet, because it needs another person's approval.
+    Pending = 3,
     /// The named record does not exist.
     NotFound = 4,
     /// The catalog changed in the meantime, or the request conflicts with an existing record.
@@ -54,6 +57,7 @@ Exit codes:
   0   Success
   1   The command failed, or a guarantee was violated
   2   An option or a file is invalid
+  3   The change waits for another person's approval
   4   The named record does not exist
   5   The change conflicts with the catalog's revision or with an existing record
   6   The cluster or the edge is unavailable
@@ -87,6 +91,8 @@ pub struct Failure {
     pub message: String,
     /// The HTTP status, if a node rejected the request or was temporarily unavailable.
     pub status: Option<u16>,
+    /// The node's response, if the change waits for approval.
+    pub pending: Option<Box<PendingChange>>,
 }
 
 impl Failure {
@@ -96,6 +102,28 @@ impl Failure {
             exit,
             message: message.into(),
             status: None,
+            pending: None,
+        }
+    }
+
+    /// Ends a command whose change waits for approval.
+    #[must_use]
+    pub fn pending(pending: PendingChange) -> Self {
+        let (id, kinds) = (pending.change, pending.kinds.join(" and "));
+        let mut message = format!(
+            "nothing has changed yet, because changes to {kinds} need approval. Another person can \
+             run\n  tollgate change show {id}\n  tollgate change approve {id} --reason REASON"
+        );
+        if let [_, more @ ..] = pending.changes.as_slice()
+            && !more.is_empty()
+        {
+            let more: Vec<_> = more.iter().map(u64::to_string).collect();
+            let more = more.join(", ");
+            message.push_str(&format!("\nand likewise for the other parts: {more}"));
+        }
+        Self {
+            pending: Some(Box::new(pending)),
+            ..Self::new(Exit::Pending, message)
         }
     }
 
@@ -136,6 +164,19 @@ fn end_quietly(written: io::Result<()>) -> io::Result<()> {
 /// Prints a failure.
 pub fn complain(failure: &Failure) {
     eprintln!("tollgate: {}", failure.message);
+}
+
+/// Prints a change that waits for approval. Its secret, if it has one, goes to standard output.
+pub fn show_pending(format: Format, pending: &PendingChange, failure: &Failure) {
+    complain(failure);
+    if pending.credential.is_some() {
+        warn("save the secret now. It is shown only once, and works when the change is approved");
+    }
+    if let Err(failure) = show(format, pending, |it| {
+        it.credential.clone().unwrap_or_default()
+    }) {
+        complain(&failure);
+    }
 }
 
 /// Prints a warning.

@@ -4,6 +4,7 @@
 //! it. Entries cut off the end can only be detected with an anchor, which is a head that was saved
 //! elsewhere. The file format is in [`crate::cli::audit_file`].
 
+use super::access::{checkpoint, review};
 use crate::admin::client::AdminClient;
 use crate::cli::args::Audit;
 use crate::cli::audit_file::{self, Anchor, AuditFile, FIRST, agree, follow, reaches};
@@ -67,6 +68,16 @@ pub async fn run(format: Format, command: &Audit) -> Result<(), Failure> {
             let client = AdminClient::from_args(admin).await?;
             export(format, &client, file).await
         }
+        Audit::Checkpoint(admin) => checkpoint::sign(admin).await,
+        Audit::PublicKey(admin) => checkpoint::public_key(format, admin).await,
+        Audit::Access(args) => review::run(format, args).await,
+        Audit::Verify {
+            file: Some(file),
+            anchor,
+            checkpoints: Some(checkpoints),
+            public_key: Some(key),
+            ..
+        } => checkpoint::verify(format, file, anchor.as_ref(), checkpoints, key),
         Audit::Verify {
             file: Some(file),
             anchor,
@@ -79,6 +90,7 @@ pub async fn run(format: Format, command: &Audit) -> Result<(), Failure> {
             file: None,
             anchor,
             admin,
+            ..
         } => {
             let client = AdminClient::from_args(admin).await?;
             let found = verify_all(&client, &admin.or_dev().addr, anchor.as_ref()).await;

@@ -764,7 +764,8 @@ fn parts_of_messages() {
 #[test]
 fn what_the_log_carries() {
     frozen("command.txt", &commands());
-    frozen("change.txt", &changes());
+    let of_version_3 = vec![crate::golden_access::change()];
+    frozen("change.txt", &[changes(), of_version_3].concat());
     let tagged = tollgate_core::admin::TaggedItem::NoRoutes.into();
     frozen("item.txt", &[items(), vec![tagged]].concat());
     frozen("environment.txt", &[Environment::Live, Environment::Test]);
@@ -893,7 +894,10 @@ fn what_applying_answers() {
     frozen("position_outcome.txt", &position_outcomes);
     frozen("open_node_reply.txt", &node_replies);
     frozen("assign_reply.txt", &assign_replies);
-    frozen("admin_reply.txt", &admin_replies());
+    frozen(
+        "admin_reply.txt",
+        &[admin_replies(), vec![crate::golden_access::reply()]].concat(),
+    );
     let [node, _] = node_replies;
     let [assign, _] = assign_replies;
     let [outcome, _] = position_outcomes;

@@ -139,6 +139,7 @@ fn ledger_records() -> Vec<(RecordKey, Record)> {
         ),
         crate::golden_seats::record(),
         crate::golden_losses::record(),
+        crate::golden_access::record(),
     ]
 }
 

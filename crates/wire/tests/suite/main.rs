@@ -1,6 +1,7 @@
 //! The integration tests of the wire formats and the transport. They share one binary.
 
 mod golden;
+mod golden_access;
 mod golden_credentials;
 mod golden_edge_usage;
 mod golden_estimates;

@@ -1,5 +1,6 @@
 //! End-to-end tests of billing, deliveries, access control and the rest of the admin API.
 
+mod access;
 mod console;
 mod deploy;
 mod edges;

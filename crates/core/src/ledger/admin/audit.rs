@@ -24,6 +24,12 @@ pub(super) struct Statement<'a> {
 }
 
 impl Ledger {
+    /// The number and hash of the newest audit entry.
+    #[must_use]
+    pub fn newest_audit_entry(&self) -> crate::protocol::audit::Head {
+        self.meta.audit_head
+    }
+
     /// Adds an entry to the chain.
     pub(super) fn state(&mut self, statement: Statement<'_>) {
         let (last, previous) = self.meta.audit_head;
@@ -52,7 +58,7 @@ impl Ledger {
 }
 
 /// Canonical JSON of a value, however long it is.
-fn whole(value: &Value) -> Arc<str> {
+pub(super) fn whole(value: &Value) -> Arc<str> {
     let mut text = String::new();
     canonical(value, &mut text);
     text.into()

@@ -1,8 +1,10 @@
 //! Who may administer the cluster: authentication, tokens, approvals and the evidence for auditors.
 
 mod api_use;
+mod approvals;
 mod authenticate;
 mod cross_site;
+mod evidence;
 mod tokens;
 
 pub(crate) use api_use::Recording;
@@ -26,7 +28,20 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(tokens::me))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
+        .routes(routes!(approvals::list))
+        .routes(routes!(approvals::show))
+        .routes(routes!(approvals::approve))
+        .routes(routes!(approvals::reject))
+        .routes(routes!(approvals::policy))
+        .routes(routes!(evidence::access_review))
+        .routes(routes!(evidence::checkpoint))
+        .routes(routes!(evidence::public_key))
         .route_layer(only(roles::READING))
+        .merge(
+            Routes::new()
+                .routes(routes!(approvals::set_policy))
+                .route_layer(only(roles::CATALOG)),
+        )
 }
 
 /// The time by which tokens expire. Ledger time stands still without a majority, so the node's own
@@ -37,6 +52,23 @@ fn now(ledger: &Ledger) -> LedgerTime {
 
 fn kind_names(kinds: &ResourceKinds) -> Vec<String> {
     kinds.iter().map(|kind| kind.as_str().to_owned()).collect()
+}
+
+/// Combines the results of a request that makes several changes. If some wait for approval, the
+/// response is one 202 that lists them all.
+pub(super) fn all_or_pending<T>(results: Vec<Result<T, Problem>>) -> Result<Vec<T>, Problem> {
+    let (mut done, mut ids, mut first) = (Vec::new(), Vec::new(), None);
+    for result in results {
+        match result {
+            Ok(value) => done.push(value),
+            Err(pending) if pending.is_accepted() => {
+                ids.extend(pending.member("change").cloned());
+                first.get_or_insert(pending);
+            }
+            Err(problem) => return Err(problem),
+        }
+    }
+    first.map_or(Ok(done), |first| Err(first.with("changes", ids)))
 }
 
 /// The response to a change that the ledger refused, or that waits for approval.

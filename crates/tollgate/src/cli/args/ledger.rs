@@ -101,8 +101,23 @@ pub enum Audit {
         /// An anchor (NUMBER:HASH) that you saved earlier. The log must still contain that entry.
         #[arg(long)]
         anchor: Option<crate::cli::audit_file::Anchor>,
+        /// A file of lines that `audit checkpoint` printed. The log must match every one of them.
+        #[arg(long, value_name = "FILE", requires_all = ["file", "public_key"])]
+        checkpoints: Option<PathBuf>,
+        /// The key that must have signed the checkpoints, as `audit public-key` printed it.
+        #[arg(long, value_name = "HEX", requires = "checkpoints")]
+        public_key: Option<String>,
         /// The connection to the admin API. Every address is queried, unless a file is given.
         #[command(flatten)]
         admin: Reach,
     },
+    /// Print a signed checkpoint of the log as one line of JSON.
+    ///
+    /// Append it regularly to a file outside the cluster. `audit verify --checkpoints` then shows
+    /// that the log was neither rewritten nor cut short since.
+    Checkpoint(Reach),
+    /// Print the public key that verifies this cluster's checkpoints.
+    PublicKey(Reach),
+    /// Export an access review: every admin token, and every certificate that has been used.
+    Access(super::AccessReview),
 }

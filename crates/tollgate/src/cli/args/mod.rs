@@ -14,7 +14,7 @@ mod ledger;
 mod seat;
 mod traffic;
 
-pub use access::{NewToken, Token};
+pub use access::{AccessReview, Approval, Decide, NewToken, Policy, ReviewFormat, Token};
 pub use billing::{Credit, Events};
 pub use catalog::{Apply, Export, Import, Key, KeyImport, Keys};
 pub use cluster::{Certs, Cluster, Config, DAYS_MAX, Demo, NewNode, Node, Server, Status};
@@ -155,6 +155,12 @@ pub enum Command {
         /// The subcommand to run.
         #[command(subcommand)]
         command: Token,
+    },
+    /// Review changes that need a second person's approval, and choose which ones do.
+    Change {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: Approval,
     },
     /// List, verify or export the audit log of administrative changes.
     Audit {

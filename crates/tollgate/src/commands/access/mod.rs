@@ -1,5 +1,8 @@
 //! The commands that control access to the admin API, and those that give auditors evidence of it.
 
+pub mod change;
+pub(super) mod checkpoint;
+pub(super) mod review;
 pub mod token;
 
 use crate::cli::output::Failure;

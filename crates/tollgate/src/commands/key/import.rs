@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::Read;
+use tollgate_api::access::PendingChange;
 use tollgate_core::catalog::PROBLEMS_MAX;
 use tollgate_core::file::IMPORT_REQUEST_KEYS_MAX;
 
@@ -193,6 +194,7 @@ async fn import(
     progress: &Progress,
 ) -> Result<Summary, Failure> {
     let (mut summary, mut base) = (Summary::default(), if_match(&args.change));
+    let mut waiting: Option<Box<PendingChange>> = None;
     for batch in batches {
         // The first batch moves the revision, so only that one can name the base.
         let base = base.take();
@@ -200,6 +202,18 @@ async fn import(
         let done = client
             .post(PATH, headers.as_slice(), &body(args, batch))
             .await;
+        progress.advance(batch.len() as u64);
+        if let Err(Failure {
+            pending: Some(pending),
+            ..
+        }) = done
+        {
+            match &mut waiting {
+                Some(first) => first.changes.extend(pending.changes),
+                None => waiting = Some(pending),
+            }
+            continue;
+        }
         summary.add(done.map_err(|mut failure| {
             if summary.imported > 0 || failure.exit == Exit::Unavailable {
                 failure.message.push_str(&format!(
@@ -209,7 +223,6 @@ async fn import(
             }
             failure
         })?);
-        progress.advance(batch.len() as u64);
     }
-    Ok(summary)
+    waiting.map_or(Ok(summary), |pending| Err(Failure::pending(*pending)))
 }

@@ -4,7 +4,12 @@
 //! replicated state are enforced here, so that a node with an old replica cannot bypass them.
 
 mod api_use;
+mod approvals;
+mod kinds;
+mod policy;
+mod preview;
 mod records;
+mod requests;
 mod tokens;
 
 pub use api_use::API_USES_MAX;
@@ -12,11 +17,16 @@ pub use records::{
     AccessKey, AccessRecord, ApiUse, ChangeRequest, Decision, Difference, Outcome, Policy, Token,
 };
 pub(crate) use records::{AccessTable, table};
+pub use requests::{
+    REQUEST_BYTES_MAX, REQUEST_RECORDS_MAX, REQUEST_TTL_MS, REQUESTS_BYTES_MAX, REQUESTS_MAX,
+    REQUESTS_PER_PERSON_MAX,
+};
 pub use tokens::{TOKEN_LIFETIME_MS_MAX, TOKEN_NAME_BYTES_MAX, TOKENS_MAX, TOKENS_PER_PERSON_MAX};
 
 use crate::ledger::Ledger;
 use crate::protocol::access::{AccessChange, AccessReply};
 use crate::protocol::admin::{AdminCommand, AdminReply};
+use std::convert::identity;
 
 /// Returns the reply to a command that must not be executed now.
 ///
@@ -27,7 +37,7 @@ pub(super) fn intercept(ledger: &mut Ledger, command: &AdminCommand) -> Option<A
         let why = "the token has expired or was revoked".to_owned();
         return Some(AccessReply::Forbidden(why).into());
     }
-    None
+    approvals::hold(ledger, command)
 }
 
 pub(super) fn apply(
@@ -44,7 +54,15 @@ pub(super) fn apply(
             api_use::note(ledger, &command.principal, *caller_role);
             unchanged(ledger)
         }
-        _ => AdminReply::NotFound("change request".into()),
+        AccessChange::SetPolicy(kinds) => policy::set(ledger, command, kinds),
+        AccessChange::Approve {
+            request,
+            caller_role,
+        } => approvals::approve(ledger, command, *request, *caller_role).unwrap_or_else(identity),
+        AccessChange::Reject {
+            request,
+            caller_role,
+        } => approvals::reject(ledger, command, *request, *caller_role).unwrap_or_else(identity),
     }
 }
 

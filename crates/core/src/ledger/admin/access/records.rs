@@ -129,6 +129,8 @@ pub struct ChangeRequest {
     /// The SHA-256 of its diff.
     #[serde(with = "crate::base::hex")]
     pub diff_sha256: [u8; 32],
+    /// The [`Change::fingerprint`] of its change.
+    pub fingerprint: u64,
     /// About how many bytes its change and its diff take.
     pub bytes: u64,
     /// How it was decided.

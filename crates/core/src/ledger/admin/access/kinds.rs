@@ -1,0 +1,82 @@
+//! Says which kinds of resource a change touches.
+//!
+//! The matches here have no catch-all arm, so a new kind of change does not compile until somebody
+//! has decided whether it can need approval.
+
+use crate::protocol::access::{AccessChange, ResourceKind as Kind, ResourceKinds};
+use crate::protocol::admin::{Change, Item};
+use crate::protocol::credentials::{CredentialItem, KeyChange};
+use crate::protocol::item::ItemView;
+
+/// The kinds of resource that a change may touch. A change with none never needs approval.
+pub(super) fn of_change(change: &Change) -> ResourceKinds {
+    let kind = match change {
+        Change::Apply { items } => return of_items(items),
+        // A part has no effect, and the caller replaces a commit with its items.
+        Change::Stage { .. } | Change::Commit { .. } => None,
+        Change::CreateKey { .. } | Change::CreateRestrictedKey(_) | Change::RotateKey { .. } => {
+            Some(Kind::Keys)
+        }
+        // Stopping a leaked key must not wait for a second person.
+        Change::RevokeKey { .. } => None,
+        Change::Keys(change) => match change.0 {
+            KeyChange::SetSuspended { suspended, .. } => (!suspended).then_some(Kind::Keys),
+            KeyChange::Import(_) | KeyChange::CreateSharedSecret(_) => Some(Kind::Keys),
+        },
+        Change::SetLicenseStatus { .. } => Some(Kind::Licenses),
+        Change::AssignSeat(_) | Change::ReleaseSeat(_) => Some(Kind::Seats),
+        Change::AddCredit(_) => Some(Kind::Credits),
+        Change::WriteOff { .. } => Some(Kind::WriteOffs),
+        // These depend on the state of the nodes at the moment, which a request cannot pin.
+        Change::AddNode { .. }
+        | Change::RemoveNode { .. }
+        | Change::SetNodeDrained { .. }
+        | Change::RaiseClusterVersion { .. } => None,
+        Change::Access(change) => match change.0 {
+            AccessChange::CreateToken(_) => Some(Kind::Tokens),
+            AccessChange::SetPolicy(_) => Some(Kind::Policy),
+            AccessChange::RevokeToken { .. }
+            | AccessChange::NoteUse { .. }
+            | AccessChange::Approve { .. }
+            | AccessChange::Reject { .. } => None,
+        },
+        #[allow(unreachable_patterns, reason = "more variants are being added")]
+        _ => None,
+    };
+    kind.into_iter().collect()
+}
+
+fn of_items(items: &[Item]) -> ResourceKinds {
+    let of_item = |item: &Item| match item.view() {
+        ItemView::Plan(_) | ItemView::Meter(_) => Kind::Plans,
+        ItemView::Route(_) | ItemView::NoRoutes => Kind::Routes,
+        ItemView::Customer(..) => Kind::Customers,
+        ItemView::License(_) => Kind::Licenses,
+        ItemView::Key(_) => Kind::Keys,
+        ItemView::Credential(item) => match item {
+            CredentialItem::Provider(_) | CredentialItem::RemoveProvider(_) => {
+                Kind::IdentityProviders
+            }
+            CredentialItem::Caller { .. } | CredentialItem::RemoveCaller(_) => Kind::Keys,
+        },
+        #[allow(unreachable_patterns, reason = "more variants are being added")]
+        _ => Kind::Customers,
+    };
+    items.iter().map(of_item).collect()
+}
+
+/// True if an entry of a diff, such as `plan/pro@2`, may be of this kind.
+///
+/// A catalog file usually repeats many records that it does not change, and those need no approval.
+/// A name that is not known here counts as every kind.
+pub(super) fn may_be(resource: &str, kind: Kind) -> bool {
+    match resource.split('/').next() {
+        Some("plan" | "meter") => kind == Kind::Plans,
+        Some("route") => kind == Kind::Routes,
+        Some("customer") => kind == Kind::Customers,
+        Some("license") => kind == Kind::Licenses,
+        Some("key" | "oauth_client" | "signing_key" | "anonymous") => kind == Kind::Keys,
+        Some("identity_provider") => kind == Kind::IdentityProviders,
+        _ => true,
+    }
+}

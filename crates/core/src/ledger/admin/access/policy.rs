@@ -1,0 +1,58 @@
+//! The approval policy, which names the kinds of resource whose changes need a second person.
+
+use super::records::{AccessKey, AccessRecord, Policy};
+use super::{done, unchanged};
+use crate::base::tagged::Tagged;
+use crate::ledger::Ledger;
+use crate::ledger::admin::audit::Statement;
+use crate::protocol::access::{ResourceKind, ResourceKinds};
+use crate::protocol::admin::{AdminCommand, AdminReply};
+use crate::protocol::audit::Action;
+use serde_json::json;
+
+/// The policy's name in the audit log.
+pub(super) const RESOURCE: &str = "approval_policy";
+
+impl Ledger {
+    /// The kinds of resource that the approval policy names.
+    #[must_use]
+    pub fn approval_policy(&self) -> ResourceKinds {
+        match self.access.get(&AccessKey::Policy) {
+            Some(AccessRecord::Policy(policy)) => policy.kinds.clone(),
+            _ => ResourceKinds::new(),
+        }
+    }
+}
+
+/// The kinds that need approval. A policy protects itself, or one person could turn it off.
+pub(super) fn protected(ledger: &Ledger) -> ResourceKinds {
+    let mut kinds = ledger.approval_policy();
+    if !kinds.is_empty() {
+        kinds.insert(ResourceKind::Policy);
+    }
+    kinds
+}
+
+pub(super) fn set(
+    ledger: &mut Ledger,
+    command: &AdminCommand,
+    kinds: &ResourceKinds,
+) -> AdminReply {
+    let before = ledger.approval_policy();
+    if before == *kinds {
+        return unchanged(ledger);
+    }
+    ledger.state(Statement {
+        principal: &command.principal,
+        reason: &command.reason,
+        action: Action::Update,
+        resource: RESOURCE.to_owned(),
+        before: Some(json!({ "kinds": before })),
+        after: Some(json!({ "kinds": kinds })),
+        revision: ledger.catalog.revision(),
+    });
+    let kinds = kinds.clone();
+    let record = AccessRecord::Policy(Tagged(Policy { kinds }));
+    ledger.access.put(AccessKey::Policy, record);
+    done(ledger, 1)
+}

@@ -1,0 +1,307 @@
+//! Admin tokens, approvals and the evidence for auditors, through the command line and plain HTTP.
+
+use crate::process::{DEADLINE, Exit, PROGRAM, Process, Said, run, until};
+use serde_json::{Value, json};
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use tempfile::TempDir;
+use tollgate_node::admin::ANONYMOUS_CONNECTIONS_MAX;
+
+/// A `tollgate dev` with the sample catalog. Its first administrator is called `admin`.
+struct Dev {
+    process: Process,
+    dir: TempDir,
+    address: String,
+    /// The token in the printed link.
+    token: String,
+}
+
+impl Dev {
+    fn start() -> Self {
+        Self::start_in(tempfile::tempdir().unwrap())
+    }
+
+    fn start_in(dir: TempDir) -> Self {
+        let words = "dev --listen 0 --proxy-listen 0".split(' ');
+        let mut process = Process::spawn(dir.path(), "dev", Command::new(PROGRAM).args(words));
+        let printed = until("the greeting of dev", || {
+            process.must_run();
+            Some(process.said()).filter(|printed| printed.contains("Press Ctrl-C"))
+        });
+        let (before, after) = printed.split_once("/console#token=").unwrap();
+        Self {
+            address: before.rsplit_once("http://").unwrap().1.to_owned(),
+            token: after.lines().next().unwrap().to_owned(),
+            process,
+            dir,
+        }
+    }
+
+    fn crash_and_restart(self) -> Self {
+        drop(self.process);
+        Self::start_in(self.dir)
+    }
+
+    fn run_with(&self, line: &str, env: &[(&str, &str)]) -> Said {
+        run(self.dir.path(), &line.split(' ').collect::<Vec<_>>(), env)
+    }
+
+    fn run(&self, line: &str) -> Said {
+        self.run_with(line, &[])
+    }
+
+    fn json(&self, line: &str, exit: Exit) -> Value {
+        self.run(&format!("{line} --output json")).json(exit)
+    }
+
+    fn text(&self, line: &str) -> String {
+        let said = self.run(line);
+        assert_eq!(said.exit(), Exit::Ok, "{said}");
+        said.out()
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::write(self.dir.path().join(file), text).unwrap();
+    }
+
+    /// Makes a request over plain HTTP. Returns `None` if the connection is closed without a response.
+    fn try_http(&self, start: &str, headers: &[&str], body: &str) -> Option<(u16, String)> {
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        stream.set_read_timeout(Some(DEADLINE)).unwrap();
+        let headers: String = headers.iter().map(|line| format!("{line}\r\n")).collect();
+        let (host, length) = (&self.address, body.len());
+        let request = format!(
+            "{start} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\ncontent-length: {length}\r\n\
+             {headers}\r\n{body}"
+        );
+        stream.write_all(request.as_bytes()).ok()?;
+        let mut response = String::new();
+        // A reset after the response is no failure.
+        let _ = stream.read_to_string(&mut response);
+        Some((response.split(' ').nth(1)?.parse().ok()?, response))
+    }
+
+    fn http(&self, start: &str, headers: &[&str], body: &str) -> (u16, String) {
+        until("a response other than 503", || {
+            (self.try_http(start, headers, body)).filter(|(status, _)| *status != 503)
+        })
+    }
+}
+
+fn bearer(token: &str) -> String {
+    format!("authorization: Bearer {}", token.trim())
+}
+
+fn body(response: &str) -> Value {
+    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
+}
+
+#[test]
+fn a_token_has_its_role_until_it_expires_or_is_revoked() {
+    let dev = Dev::start();
+    let me = |token: &str| dev.http("GET /admin/v1/me", &[&bearer(token)], "");
+    for path in ["/admin/v1/status", "/metrics", "/unknown"] {
+        let (status, response) = dev.http(&format!("GET {path}"), &[], "");
+        assert_eq!(status, 401, "{response}");
+        assert!(response.contains("www-authenticate: Bearer"), "{response}");
+        assert!(!response.contains("x-tollgate-revision"), "{response}");
+    }
+    assert_eq!(body(&me(&dev.token).1)["role"], "admin");
+
+    let token = dev.text("token create --role operator --name ci --expires 30d");
+    let (start, _secret) = token.rsplit_once('_').unwrap();
+    for wrong in [format!("{start}_{}", "0".repeat(64)), "x".to_owned()] {
+        assert_eq!(me(&wrong).0, 401);
+    }
+    dev.write("token", &token);
+    let create_key = "key create --license acme-free --reason test";
+    dev.text(&format!("{create_key} --token-file token"));
+    let newest = dev.json("audit list --limit 1", Exit::Ok);
+    let principal = &body(&me(&token).1)["principal"];
+    assert_eq!(newest[0]["principal"], *principal);
+    let as_ci = |line| dev.run_with(line, &[("TOLLGATE_TOKEN", &token)]);
+    as_ci("change policy --require plans --reason test").fails(Exit::Failed, &["role"]);
+    as_ci("token create --role admin --name up").fails(Exit::Failed, &["only create tokens"]);
+    let child = as_ci("token create --role operator --name child").out();
+    assert_eq!(body(&me(&child).1)["person"], "admin");
+    (dev.run("token create --role admin --name ci --expires 2y")).fails(Exit::Usage, &["366 days"]);
+
+    let id = start.rsplit_once('_').unwrap().1;
+    let revoked = dev.json(&format!("token revoke {id} --reason leaked"), Exit::Ok);
+    assert_eq!(revoked["changed"], 2);
+    as_ci("key list").fails(Exit::Failed, &["revoked"]);
+    assert_eq!(me(&child).0, 401);
+    let brief = dev.text("token create --role viewer --name brief --expires 1ms");
+    until("the token to expire", || {
+        me(&brief).1.contains("expired").then_some(())
+    });
+    assert_eq!(
+        dev.json("token list", Exit::Ok).as_array().unwrap().len(),
+        1
+    );
+    let shown = dev.text("token list --all") + &dev.text("audit list --output json");
+    assert!(!(shown + &dev.process.said()).contains(token.trim()));
+
+    let first = dev.token.clone();
+    assert_eq!(dev.crash_and_restart().token, first);
+}
+
+#[test]
+fn other_sites_cannot_make_changes_and_anonymous_clients_leave_room() {
+    let dev = Dev::start();
+    let (auth, own) = (
+        bearer(&dev.token),
+        format!("origin: http://{}", dev.address),
+    );
+    let key = r#"{"license":"acme-free","reason":"a test"}"#;
+    for (header, expected) in [
+        ("sec-fetch-site: cross-site", 403),
+        ("sec-fetch-site: same-site", 403),
+        ("origin: https://shop.example", 403),
+        ("origin: null", 403),
+        ("sec-fetch-site: same-origin", 201),
+        (&own, 201),
+    ] {
+        let (status, response) = dev.http("POST /admin/v1/keys", &[&auth, header], key);
+        assert_eq!(status, expected, "{header}: {response}");
+    }
+
+    let mut idle = Vec::new();
+    until("an anonymous connection to be turned away", || {
+        idle.clear();
+        for _ in 0..ANONYMOUS_CONNECTIONS_MAX {
+            let mut stream = TcpStream::connect(&dev.address).unwrap();
+            let _ = stream.write_all(b"GET ");
+            idle.push(stream);
+        }
+        let response = dev.try_http("GET /admin/v1/me", &[], "");
+        response.is_none().then_some(())
+    });
+    dev.text("key list");
+    drop(idle);
+    assert_eq!(dev.http("GET /admin/v1/me", &[&auth], "").0, 200);
+}
+
+#[test]
+fn a_change_waits_for_another_person_through_a_crash() {
+    let dev = Dev::start();
+    dev.text("certs --dir .tollgate/tls --cluster dev --admin bob");
+    dev.text("change policy --require customers,keys,tokens --reason sox");
+    // This file is too large for one log entry.
+    let customers = (0..2000).map(|n| format!("[[customer]]\nid = \"customer-{n}\"\n"));
+    dev.write("many.toml", &customers.collect::<String>());
+    let file = dev.json("apply -f many.toml --reason import", Exit::Pending)["change"].take();
+
+    let create = "token create --role viewer --name later --idempotency-key once";
+    let token = dev.json(create, Exit::Pending);
+    let repeated = dev.json(create, Exit::Pending);
+    assert_eq!(
+        (&repeated["change"], &repeated["credential"]),
+        (&token["change"], &Value::Null)
+    );
+    let later = bearer(token["credential"].as_str().unwrap());
+    assert_eq!(dev.http("GET /admin/v1/me", &[&later], "").0, 401);
+
+    let request = json!({ "license": "acme-free", "reason": "a test" }).to_string();
+    let (status, response) = dev.http("POST /admin/v1/keys", &[&bearer(&dev.token)], &request);
+    assert_eq!(status, 202, "{response}");
+    assert!(response.contains("content-type: application/json"));
+    let key = body(&response);
+    assert_eq!(key["status"], "pending");
+    assert!(key["credential"].as_str().unwrap().starts_with("tg_live_"));
+
+    let dev = dev.crash_and_restart();
+    assert_eq!(
+        dev.json("change list", Exit::Ok).as_array().unwrap().len(),
+        3
+    );
+    let shown = dev.text(&format!("change show {file}"));
+    assert!(shown.contains("+ customer/customer-1999"), "{shown}");
+    let approve = |id: &Value| format!("change approve {id} --reason checked");
+    let own_token = [("TOLLGATE_TOKEN", dev.token.as_str())];
+    (dev.run_with(&approve(&file), &own_token)).fails(Exit::Failed, &["another person must"]);
+    for id in [&file, &token["change"]] {
+        let done = dev.json(&format!("{} --admin bob", approve(id)), Exit::Ok);
+        assert_eq!(done["decided_by"], "bob");
+    }
+    assert!(dev.text("export").contains("customer-1999"));
+    assert_eq!(dev.http("GET /admin/v1/me", &[&later], "").0, 200);
+    dev.text(&format!("change reject {} --reason no", key["change"]));
+    let late = dev.run(&format!("{} --admin bob", approve(&key["change"])));
+    late.fails(Exit::Conflict, &["is rejected"]);
+
+    let keys = (0..1500).map(|n| format!("imported-key-number-{n:020},acme-free\n"));
+    dev.write(
+        "keys.csv",
+        &format!("key,license\n{}", keys.collect::<String>()),
+    );
+    let import = "key import keys.csv --reason move";
+    let parts = dev.json(import, Exit::Pending)["changes"].take();
+    assert!(parts.as_array().unwrap().len() > 1, "{parts}");
+    for id in parts.as_array().unwrap() {
+        dev.text(&format!("{} --admin bob", approve(id)));
+    }
+    assert_eq!(dev.json(import, Exit::Ok)["unchanged"], 1500);
+    dev.json("change policy --off --reason alone", Exit::Pending);
+}
+
+#[test]
+fn an_auditor_gets_an_access_review_and_verifies_checkpoints_offline() {
+    let dev = Dev::start();
+    dev.text("certs --dir .tollgate/tls --cluster dev --viewer @SUM");
+    let csv = until("the viewer's use to be recorded", || {
+        let csv = dev.text("audit access --format csv --role viewer --admin @SUM");
+        csv.contains("SUM").then_some(csv)
+    });
+    assert!(csv.contains("\n'@SUM,viewer,certificate,'@SUM,"), "{csv}");
+    assert!(
+        csv.contains("\nadmin,admin,token,dev-console,active,"),
+        "{csv}"
+    );
+    assert_eq!(dev.json("audit access", Exit::Ok)["cluster"], "dev");
+
+    let key = dev.text("audit public-key");
+    let mut checkpoints = dev.text("audit checkpoint");
+    dev.text("audit export --file short.log");
+    dev.text("token create --role viewer --name auditor");
+    checkpoints += &dev.text("audit checkpoint");
+    dev.text("audit export --file whole.log");
+    dev.write("signed", &checkpoints);
+    dev.write(
+        "altered",
+        &checkpoints.replace("\"time_ms\":1", "\"time_ms\":2"),
+    );
+    // Another cluster's log stands in for one that was rewritten with a valid chain.
+    let other = Dev::start();
+    other.text("token create --role viewer --name other");
+    let rewritten = dev.dir.path().join("rewritten.log");
+    other.text(&format!("audit export --file {}", rewritten.display()));
+    let other_key = other.text("audit public-key");
+
+    let Dev { process, dir, .. } = dev;
+    process.stop();
+    let verify = |log, checkpoints, key: &str| {
+        let words = [
+            "audit",
+            "verify",
+            "--file",
+            log,
+            "--checkpoints",
+            checkpoints,
+        ];
+        run(
+            dir.path(),
+            &[&words[..], &["--public-key", key]].concat(),
+            &[],
+        )
+    };
+    let said = verify("whole.log", "signed", &key);
+    assert!(said.out().contains("every checkpoint (2)"), "{said}");
+    verify("short.log", "signed", &key).fails(Exit::Failed, &["its end is missing"]);
+    verify("rewritten.log", "signed", &key).fails(Exit::Failed, &["was rewritten"]);
+    verify("whole.log", "altered", &key).fails(Exit::Failed, &["line 1", "invalid signature"]);
+    verify("whole.log", "signed", &other_key).fails(Exit::Failed, &["invalid signature"]);
+    verify("whole.log", "signed", "xyz").fails(Exit::Usage, &["--public-key"]);
+}
