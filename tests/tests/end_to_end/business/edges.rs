@@ -17,7 +17,7 @@ const HOUR: u64 = 3600;
 const CATALOG: &str = r#"
     [[plan]]
     id = "large"
-    limit = [{ name = "calls", meter = "requests", per = "customer", quota = 1000000 }]
+    limit = [{ name = "calls", meter = "requests", per = "customer", quota = 100000, window = "open" }]
     [[customer]]
     id = "acme"
     [[license]]
