@@ -96,7 +96,7 @@ pub struct UsageSealed {
     pub complete: bool,
 }
 
-/// The live usage of a license over the last 35 days, by the time at which it was received.
+/// The live usage of a license over the last 35 days.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UsageSeries {
     /// The license's id.
@@ -136,16 +136,16 @@ pub struct LicenseTotals {
     pub license: String,
     /// The number of the newest entry of the archive at that moment.
     pub newest: u64,
-    /// `received` covers the usage that was received from this time on.
-    pub received_from_ms: u64,
+    /// `counted` covers the usage from this time on.
+    pub counted_from_ms: u64,
     /// The counts that `tollgate usage` shows, by meter.
-    pub received: Vec<MeterTotal>,
+    pub counted: Vec<MeterTotal>,
     /// The usage on the statements that were still open, by period and meter.
     pub open: Vec<MeterTotal>,
     /// The usage that was in no record yet, by statement and meter.
     pub unsealed: Vec<MeterTotal>,
-    /// The part of `unsealed` that was received from `received_from_ms` on, by meter.
-    pub unsealed_received: Vec<MeterTotal>,
+    /// The part of `unsealed` that happened from `counted_from_ms` on, by meter.
+    pub unsealed_counted: Vec<MeterTotal>,
 }
 
 /// A sum of units of one meter.

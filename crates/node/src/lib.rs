@@ -15,6 +15,7 @@ compile_error!(
 
 pub mod admin;
 pub mod base;
+mod billing;
 pub mod cluster;
 pub mod config;
 pub mod issuer;

@@ -18,6 +18,7 @@
     )
 )]
 
+mod billing;
 mod caller;
 mod changes;
 mod copy;

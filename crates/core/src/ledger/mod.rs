@@ -10,6 +10,7 @@
 //! * [`losses`] records the units that crashes have lost, and refunds them.
 //! * [`sessions`] tracks edges and their reports, and [`absence`] the edges that are missing.
 //! * [`usage`] holds the records for billing, which are queried by [`period`].
+//! * [`billing`] turns usage into immutable records and statements.
 //! * [`key_activity`] records the last use of each key, and keys that are used from many networks.
 //! * [`seats`] records which users hold the seats of a license.
 //! * [`slots`] records which node issues each slot.
@@ -34,6 +35,7 @@
 pub mod absence;
 pub mod accounts;
 pub mod admin;
+pub mod billing;
 pub mod cardinality;
 pub mod cluster_id;
 mod created;
@@ -181,6 +183,7 @@ pub struct Ledger {
     due: Due,
     user_accounts: UserAccountLimit,
     pub(crate) usage: Usage,
+    billing: billing::Billing,
     pub(crate) suspense: Table<SuspenseKey, Units>,
     pub(crate) catalog: Catalog,
     /// The sum of `suspense`.
@@ -226,6 +229,7 @@ impl Ledger {
             due: Due::default(),
             user_accounts: UserAccountLimit::default(),
             usage: Usage::new(),
+            billing: billing::Billing::new(),
             suspense: Table::new(records::KIND_SUSPENSE),
             catalog: Catalog::new(incarnation),
             suspense_units: 0,
@@ -280,6 +284,7 @@ impl Ledger {
                 self.retire_sessions();
                 self.retire_usage();
                 self.fold_usage();
+                self.tick_billing();
                 self.close_windows();
                 self.retire_credits();
                 self.retire_events();
@@ -465,6 +470,7 @@ impl Ledger {
             self.events.digest(),
             self.key_activity.many_networks.digest(),
             self.usage.digest(),
+            self.billing.digest(),
             self.suspense.digest(),
             self.catalog.digest(),
         ]

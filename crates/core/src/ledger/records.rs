@@ -8,6 +8,7 @@ use super::Ledger;
 use super::absence::Absence;
 use super::accounts::Row;
 use super::admin::access::{AccessKey, AccessRecord};
+use super::billing::stored::{BillingKey, BillingRecord};
 use super::cluster_id::ClusterIdEntry;
 use super::credits::Credit;
 use super::events::Event;
@@ -179,6 +180,8 @@ pub enum RecordKey {
     Lost(AccountId),
     /// A record of tokens or approvals.
     Access(AccessKey),
+    /// A record of billing, or an entry of its archive.
+    Billing(Box<BillingKey>),
 }
 
 /// A record.
@@ -224,6 +227,8 @@ pub enum Record {
     Lost(Tagged<Lost>),
     /// See [`RecordKey::Access`].
     Access(AccessRecord),
+    /// See [`RecordKey::Billing`].
+    Billing(Box<Tagged<BillingRecord>>),
 }
 
 /// Why records make no ledger.
@@ -280,6 +285,7 @@ impl Ledger {
                 .into_iter()
                 .map(RecordKey::Catalog),
         );
+        keys.extend(self.billing.take_dirty());
         let seats = self.seats.records.take_dirty().into_iter();
         keys.extend(seats.map(RecordKey::Seat));
         let pepper = self.pepper.take_dirty().into_iter();
@@ -316,6 +322,7 @@ impl Ledger {
             RecordKey::Suspense(key) => self.suspense.get(key).copied().map(Record::Suspense),
             RecordKey::Catalog(key) => self.catalog.record(key).map(Record::Catalog),
             RecordKey::Seat(id) => self.seats.records.get(id).cloned().map(Record::Seat),
+            RecordKey::Billing(key) => self.billing.record(key),
             RecordKey::Pepper => self.pepper().map(Record::Pepper),
             RecordKey::Drained(node) => self.is_drained(*node).then_some(Record::Drained),
             RecordKey::Absence(boot) => self.absence(*boot).map(Record::Absence),
@@ -335,7 +342,7 @@ impl Ledger {
         }
     }
 
-    /// Every record, for snapshots.
+    /// Every record that is kept in memory. The entries of the archive are not among them.
     pub fn records(&self) -> impl Iterator<Item = (RecordKey, Record)> + '_ {
         let meta = std::iter::once((RecordKey::Meta, Record::Meta(self.meta.clone())));
         meta.chain(
@@ -373,6 +380,7 @@ impl Ledger {
                 .records()
                 .map(|(k, v)| (RecordKey::Catalog(k), Record::Catalog(v))),
         )
+        .chain(self.billing.records())
         .chain(
             self.pepper()
                 .map(|v| (RecordKey::Pepper, Record::Pepper(v))),
@@ -473,6 +481,11 @@ impl Ledger {
                 (RecordKey::Catalog(key), Record::Catalog(v)) => {
                     if !ledger.catalog.restore(key.clone(), v) {
                         return Err(RestoreError::Kind(RecordKey::Catalog(key)));
+                    }
+                }
+                (RecordKey::Billing(key), Record::Billing(v)) => {
+                    if !ledger.billing.restore(&key, v.0) {
+                        return Err(RestoreError::Kind(RecordKey::Billing(key)));
                     }
                 }
                 (RecordKey::Seat(id), Record::Seat(v)) => ledger.seats.put(id, v.0),

@@ -370,7 +370,10 @@ impl Ledger {
     #[must_use]
     pub fn retention_is_behind(&self) -> bool {
         let mut silent = self.sessions.silent_since(self.retention_limit());
-        silent.next().is_some() || self.has_old_usage() || self.has_due_windows()
+        silent.next().is_some()
+            || self.has_old_usage()
+            || self.has_due_windows()
+            || self.billing_is_behind()
     }
 
     fn retention_limit(&self) -> LedgerTime {

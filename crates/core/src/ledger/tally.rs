@@ -164,6 +164,10 @@ impl Ledger {
         self.hold_credits(account, tally, wanted);
         let paid = self.take_held(tally, beyond, Taken::Spent);
         tally.credits = tally.credits.saturating_add(paid);
+        if !terms.shadow {
+            let rest = (terms.overage, beyond.saturating_sub(paid));
+            self.note_beyond_quota((account, row), paid, rest);
+        }
         if paid < beyond {
             let overage = tally.overage.entry(terms.overage).or_default();
             *overage = overage.saturating_add(beyond.saturating_sub(paid));

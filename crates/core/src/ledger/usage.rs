@@ -203,7 +203,7 @@ impl Ledger {
             key: Some(line.key.clone()),
         };
         if self.usage.add_again(&self.catalog, &key, line) {
-            return;
+            return self.bill_usage(line, happened);
         }
         if !self.catalog.knows_use(line) {
             let name = format!("{}/{}/{}", line.license, line.key, line.meter);
@@ -216,7 +216,10 @@ impl Ledger {
             key.key = None;
         }
         match self.usage.get(&key).unwrap_or(0).checked_add(line.units) {
-            Some(units) => self.usage.put(key, units),
+            Some(units) => {
+                self.usage.put(key, units);
+                self.bill_usage(line, happened);
+            }
             None => self.suspend(session, line.license.as_str(), line.units),
         }
     }

@@ -205,6 +205,13 @@ impl Calendar {
         })
     }
 
+    /// The local date at a moment.
+    pub(crate) fn date(&self, time: LedgerTime) -> Option<Date> {
+        let eras = self.zone.eras();
+        let era = eras.iter().rfind(|era| era.from <= time).or(eras.first())?;
+        era.clock.date(time)
+    }
+
     /// The same, had no switch begun one anew.
     pub(crate) fn whole_span(&self, window: Window, time: LedgerTime) -> Option<Span> {
         match window {

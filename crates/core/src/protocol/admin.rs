@@ -19,6 +19,7 @@ use crate::model::calendar::StatedCalendar;
 use crate::model::catalog::{LicenseStatus, Limit, OnSwitch, SecretMac};
 use crate::model::problem::Problem;
 use crate::protocol::access::{AccessChange, AccessReply};
+use crate::protocol::billing::BillingChange;
 use crate::protocol::credentials::KeyChange;
 use crate::protocol::credit::NewCredit;
 use crate::protocol::item::{RestrictedKey, TaggedItem, is_status_of_version_1};
@@ -166,6 +167,8 @@ pub enum Change {
     Keys(Box<Tagged<KeyChange>>),
     /// Changes a token, the approval policy or a change request.
     Access(Box<Tagged<AccessChange>>),
+    /// Seals usage, closes or corrects a statement, or changes the settings of billing.
+    Billing(Box<Tagged<BillingChange>>),
 }
 
 impl From<KeyChange> for Change {
@@ -182,6 +185,7 @@ impl Change {
         let items = match self {
             Self::Apply { items } | Self::Stage { items, .. } => &items[..],
             Self::Access(_) => return (CLUSTER_VERSION_3, "tokens and approvals".to_owned()),
+            Self::Billing(_) => return (CLUSTER_VERSION_3, "billing".to_owned()),
             Self::AddCredit(_) => return (CLUSTER_VERSION_2, "credit".to_owned()),
             Self::SetLicenseStatus { status, .. } if !is_status_of_version_1(*status) => {
                 return (CLUSTER_VERSION_2, "status".to_owned());

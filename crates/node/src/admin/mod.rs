@@ -23,8 +23,10 @@ mod problem;
 mod roles;
 mod routes;
 mod seats;
+mod statements;
 mod status;
 mod traffic;
+mod usage;
 mod version;
 mod write_off;
 

@@ -4,6 +4,7 @@ use super::{
     AdminState, billing, changes, credentials, listings, lost, nodes, roles, seats, status,
     version, write_off,
 };
+use super::{statements, usage};
 use axum::middleware;
 use axum::routing::{get, post};
 use std::sync::Arc;
@@ -36,6 +37,8 @@ pub(super) fn all() -> Routes {
         .merge(super::traffic::routes())
         .route_layer(only(roles::READING))
         .merge(super::access::routes())
+        .merge(statements::routes())
+        .merge(usage::routes())
         .merge(
             Routes::new()
                 .route("/admin/v1/keys", post(changes::create_key))

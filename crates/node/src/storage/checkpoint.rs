@@ -146,7 +146,7 @@ fn changes_key(number: u64, part: u32) -> Vec<u8> {
 }
 
 /// Reads the checkpoint record; none in a new store.
-fn read(state: &sled::Tree) -> Result<Option<Checkpoint>, StoreError> {
+pub(crate) fn read(state: &sled::Tree) -> Result<Option<Checkpoint>, StoreError> {
     let Some(value) = state.get(KEY_CHECKPOINT).doing("read from")? else {
         return Ok(None);
     };

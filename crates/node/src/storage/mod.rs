@@ -24,6 +24,7 @@ mod fault;
 mod flusher;
 mod folder;
 mod log;
+mod lookup;
 mod machine;
 mod mark;
 mod recent;

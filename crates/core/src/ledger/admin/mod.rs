@@ -12,6 +12,7 @@
 
 pub mod access;
 mod audit;
+mod billing;
 mod credits;
 mod import;
 mod keys;
@@ -225,6 +226,7 @@ fn execute(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
                 keys::set_suspended(ledger, command, key, *suspended)
             }
         },
+        Change::Billing(change) => billing::apply(ledger, command, change),
         Change::AssignSeat(id) => seats::assign(ledger, command, id),
         Change::ReleaseSeat(id) => seats::release(ledger, command, id),
         Change::RevokeKey { key } => keys::revoke(ledger, command, key),

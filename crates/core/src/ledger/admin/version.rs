@@ -6,6 +6,7 @@ use crate::ledger::Ledger;
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply, Change};
 use crate::protocol::audit::Action;
+use crate::protocol::version::CLUSTER_VERSION_3;
 use serde_json::json;
 
 impl Ledger {
@@ -49,6 +50,9 @@ pub(super) fn raise(ledger: &mut Ledger, command: &AdminCommand, to: u32) -> Adm
     }
     ledger.meta.cluster_version = to;
     ledger.catalog.set_cluster_version(to);
+    if from < CLUSTER_VERSION_3 && to >= CLUSTER_VERSION_3 {
+        ledger.begin_billing();
+    }
     if !ledger.is_unused() {
         ledger.state(Statement {
             principal: &command.principal,

@@ -1,0 +1,65 @@
+//! What statements need to know from the catalog: the billing periods of a license, and the meter
+//! and license that a quota account counts for.
+
+use super::{Catalog, limit_of, name_in_plans};
+use crate::model::account::{AccountId, Name, Per, Subject, Window};
+use crate::model::calendar::{Calendar, StatedCalendar};
+use crate::model::catalog::{License, Limit};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Catalog {
+    /// The calendar of a license's statements, and the name of its time zone.
+    pub(crate) fn billing_calendar(&self, license: &License) -> (Calendar, Arc<str>) {
+        let standard = StatedCalendar::default();
+        let customer = self.customers.get(&license.customer);
+        let inherited = customer.map_or(&standard, |customer| &customer.calendar);
+        let zone = (license.calendar.time_zone.as_ref()).or(inherited.time_zone.as_ref());
+        let name = zone.map_or_else(|| "UTC".into(), |zone| zone.name.clone());
+        (license.calendar.or(inherited), name)
+    }
+
+    /// The limit that an account counts for, and the license that owns the account. An account of
+    /// the whole customer has no license. Former plans count too, because reports can be late.
+    pub(crate) fn limit_of_account(&self, account: &AccountId) -> Option<(&Limit, Option<&Name>)> {
+        let parts = account.parts();
+        let name = Name::new(name_in_plans(parts.limit)).ok()?;
+        let in_any_version = |plan: &Name| {
+            let (_, limit) = self.last_with_limit(plan, &name)?;
+            let kind = (limit.per, limit.allowance.window());
+            (kind == (parts.subject.per(), parts.window.window())).then_some(limit)
+        };
+        let license = match parts.subject {
+            Subject::Customer => {
+                let in_force = self
+                    .index
+                    .active_plans(parts.customer)
+                    .find_map(|standing| {
+                        limit_of(self.plan_of(&standing.plan, standing.version)?, &parts)
+                    });
+                let former = || self.index.plans_of(parts.customer).find_map(in_any_version);
+                return Some((in_force.or_else(former)?, None));
+            }
+            Subject::Key(id) => self.key_owner(id)?.license,
+            _ => self.license_of(&parts)?,
+        };
+        let plan = self.plan_of(&license.plan, license.version);
+        let former = license.former_plans.iter().rev().map(|it| &it.plan.0);
+        let mut plans = std::iter::once(&license.plan).chain(former);
+        let limit = plan.and_then(|plan| limit_of(plan, &parts));
+        let limit = limit.or_else(|| plans.find_map(in_any_version))?;
+        Some((limit, Some(&license.id)))
+    }
+
+    /// True if a plan that the license has or had counts in this quota of the whole customer.
+    pub(crate) fn shares_quota(&self, license: &License, limit: &Name, window: Window) -> bool {
+        (self.index).license_had(license, (limit.as_str(), Per::Customer, window))
+    }
+
+    /// The routes to which a limit of a plan is restricted, or `None` if it applies to all.
+    pub(crate) fn routes_of_limit(&self, plan: &Name, limit: &Name) -> Option<&BTreeSet<Name>> {
+        let (version, _) = self.last_with_limit(plan, limit)?;
+        let terms = self.plan_terms(self.plan(plan, version)?);
+        Some(&terms.limits.get(limit)?.routes).filter(|routes| !routes.is_empty())
+    }
+}

@@ -1,0 +1,204 @@
+//! Applies the administrative changes of billing, and writes the audit entries of statements.
+
+use super::audit;
+use crate::base::hex;
+use crate::ledger::Ledger;
+use crate::ledger::billing::statement::{CORRECTIONS_PER_STATEMENT_MAX, Correction, Statement};
+use crate::ledger::billing::{GRACE_MS, RETENTION_DAYS, Settings};
+use crate::model::account::Name;
+use crate::model::problem::Problem;
+use crate::protocol::admin::{AdminCommand, AdminReply};
+use crate::protocol::audit::Action;
+use crate::protocol::billing::BillingChange;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// Who makes a change, and why.
+type Author<'a> = (&'a Name, &'a Arc<str>);
+
+/// Whether a change had an effect, or the reply that rejects it.
+type Outcome = Result<bool, AdminReply>;
+
+pub(super) fn apply(
+    ledger: &mut Ledger,
+    command: &AdminCommand,
+    change: &BillingChange,
+) -> AdminReply {
+    let author = (&command.principal, &command.reason);
+    let outcome = match change {
+        BillingChange::Seal => Ok(seal(ledger, author)),
+        BillingChange::Close { license, period } => close(ledger, author, license, period),
+        BillingChange::Correct {
+            license,
+            period,
+            meter,
+            part,
+            units,
+        } => {
+            let correction = Correction {
+                period: period.clone(),
+                meter: meter.clone(),
+                part: *part,
+                units: *units,
+                reason: command.reason.clone(),
+                by: command.principal.clone(),
+                time: ledger.time(),
+            };
+            correct(ledger, author, license, correction)
+        }
+        BillingChange::Settings {
+            grace_ms,
+            retention_days,
+        } => {
+            let before = ledger.billing_settings();
+            let settings = Settings {
+                grace_ms: grace_ms.unwrap_or(before.grace_ms),
+                retention_days: retention_days.unwrap_or(before.retention_days),
+            };
+            set(ledger, author, settings)
+        }
+    };
+    let revision = ledger.catalog.revision();
+    match outcome {
+        Ok(true) => AdminReply::Done {
+            revision,
+            changed: 1,
+        },
+        Ok(false) => AdminReply::Unchanged { revision },
+        Err(reply) => reply,
+    }
+}
+
+fn invalid(problem: Problem) -> AdminReply {
+    AdminReply::Invalid(vec![problem])
+}
+
+fn no_period(license: &Name, period: &Name) -> AdminReply {
+    AdminReply::NotFound(format!("period {period} of license {license}").into())
+}
+
+/// True if the name is that of the license's last closed period or of an earlier one. Names sort by
+/// time, and the node has looked the statement up in the archive, which the ledger cannot read.
+fn is_closed(ledger: &Ledger, license: &Name, period: &Name) -> bool {
+    let month = |name: &'_ Name| name.as_str().get(.."2027-01".len()).map(str::to_owned);
+    let last = ledger.recently_closed(license).last();
+    last.is_some_and(|last| month(period).is_some() && month(period) <= month(&last.name))
+}
+
+fn seal(ledger: &mut Ledger, author: Author<'_>) -> bool {
+    let shown = |ledger: &Ledger| json!({ "newest": ledger.archive_newest() });
+    let before = shown(ledger);
+    let has_sealed = ledger.seal_now();
+    if has_sealed {
+        let values = (Some(before), shown(ledger));
+        ledger.audit_billing(author, "billing/archive".to_owned(), values);
+    }
+    has_sealed
+}
+
+fn close(ledger: &mut Ledger, author: Author<'_>, license: &Name, name: &Name) -> Outcome {
+    let Some(period) = ledger.unclosed_period(license, name) else {
+        if is_closed(ledger, license, name) {
+            return Ok(false);
+        }
+        return Err(no_period(license, name));
+    };
+    let first = ledger.open_periods(license).next();
+    if let Some(earlier) = first.filter(|first| first.start < period.start) {
+        let expected = format!("the oldest open period, which is {}", earlier.name);
+        let help = "periods close in order: close that one first";
+        return Err(invalid(Problem::new("period", name, expected, help)));
+    }
+    ledger.close_period(license, period, author);
+    ledger.seal_statement(license, name);
+    Ok(true)
+}
+
+fn correct(ledger: &mut Ledger, author: Author<'_>, license: &Name, new: Correction) -> Outcome {
+    let billing = match ledger.unclosed_period(license, &new.period) {
+        None if is_closed(ledger, license, &new.period) => ledger.period_of_adjustments(license),
+        unclosed => unclosed,
+    };
+    let billing = billing.ok_or_else(|| no_period(license, &new.period))?;
+    if new.units == 0 {
+        let help = "give the units to add, or a negative number to take units off";
+        return Err(invalid(Problem::new("units", 0, "any other number", help)));
+    }
+    if !ledger.catalog.has_meter(new.meter.as_str()) {
+        let (expected, help) = ("a meter of the catalog", "see `tollgate export`");
+        return Err(invalid(Problem::new("meter", &new.meter, expected, help)));
+    }
+    if ledger.corrections(license, &billing).count() >= CORRECTIONS_PER_STATEMENT_MAX {
+        return Err(invalid(Problem::new(
+            "period",
+            "one correction too many",
+            format!("at most {CORRECTIONS_PER_STATEMENT_MAX} corrections on one statement"),
+            format!("make this one after period {} is closed", billing.name),
+        )));
+    }
+    let resource = format!("adjustment/{license}/{}", new.period);
+    let after = json!({
+        "meter": new.meter, "part": new.part, "units": new.units, "statement": billing.name,
+    });
+    ledger.audit_billing(author, resource, (None, after));
+    ledger.add_correction(license, &billing, new);
+    Ok(true)
+}
+
+fn set(ledger: &mut Ledger, author: Author<'_>, settings: Settings) -> Outcome {
+    let (grace_help, retention_help) = (
+        "choose a time from one minute to 30 days",
+        "choose a time from 90 days to 100 years",
+    );
+    let days = settings.retention_days;
+    for (field, found, allowed, help) in [
+        ("grace_ms", settings.grace_ms, GRACE_MS, grace_help),
+        ("retention_days", days, RETENTION_DAYS, retention_help),
+    ] {
+        if !allowed.contains(&found) {
+            let expected = format!("{} to {}", allowed.start(), allowed.end());
+            return Err(invalid(Problem::new(field, found, expected, help)));
+        }
+    }
+    let before = ledger.billing_settings();
+    if before != settings {
+        ledger.billing.update_head(|head| head.settings = settings);
+        let values = (Some(json!(before)), json!(settings));
+        ledger.audit_billing(author, "billing/settings".to_owned(), values);
+    }
+    Ok(before != settings)
+}
+
+impl Ledger {
+    /// Puts the hash of a closed statement into the audit chain.
+    pub(in crate::ledger) fn audit_closing(&mut self, statement: &Statement, author: Author<'_>) {
+        let period = &statement.period;
+        let resource = format!("statement/{}/{}", statement.license, period.name);
+        let after = json!({
+            "hash": hex::encode(&statement.hash()), "start_ms": period.start, "end_ms": period.end,
+        });
+        self.audit_billing(author, resource, (None, after));
+    }
+
+    fn audit_billing(
+        &mut self,
+        (principal, reason): Author<'_>,
+        resource: String,
+        (before, after): (Option<Value>, Value),
+    ) {
+        let action = match before {
+            Some(_) => Action::Update,
+            None => Action::Create,
+        };
+        let revision = self.catalog.revision();
+        self.state(audit::Statement {
+            principal,
+            reason,
+            action,
+            resource,
+            before,
+            after: Some(after),
+            revision,
+        });
+    }
+}

@@ -1,0 +1,251 @@
+//! The billing periods of each license, and the choice of the period that bills some usage.
+//!
+//! A period is opened by its first usage or correction, and keeps its bounds from then on. After a
+//! change of the calendar, the next period therefore runs from the old end to a new boundary.
+//! Periods close in order, and usage from before the last closed end is billed with the next
+//! statement.
+
+use super::Billing;
+use crate::base::ids::Units;
+use crate::base::tagged::Tagged;
+use crate::base::time::{HOUR_MS, LedgerTime};
+use crate::ledger::Ledger;
+use crate::model::account::{Name, Window};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// How many closed periods of a license are remembered, to name the period of late usage.
+const CLOSED_REMEMBERED_MAX: usize = 3;
+/// How many periods back a name is looked for among those that have had no usage.
+const SEARCHED_PERIODS_MAX: usize = 120;
+
+/// A license and the start of one of its periods.
+pub type PeriodKey = (Name, LedgerTime);
+
+/// One billing period of a license.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BillingPeriod {
+    /// The local month in which it begins, such as `2027-01`. If it begins at no boundary of the
+    /// calendar, this is its first day, such as `2027-02-01`.
+    pub name: Name,
+    /// Its first moment.
+    pub start: LedgerTime,
+    /// The first moment after it.
+    pub end: LedgerTime,
+    /// The name of the time zone.
+    pub time_zone: Arc<str>,
+}
+
+impl BillingPeriod {
+    fn contains(&self, time: LedgerTime) -> bool {
+        self.start <= time && time < self.end
+    }
+}
+
+/// What the ledger remembers of a license's closed periods.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClosedPeriods {
+    /// The archive's number of the newest statement, which links to the one before.
+    pub statement: u64,
+    /// The last few closed periods, oldest first.
+    pub recent: Vec<BillingPeriod>,
+}
+
+/// Names the total of one meter on an open statement.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct TotalKey {
+    /// The open period that bills the usage.
+    pub statement: PeriodKey,
+    /// For late usage, the closed period in which it happened.
+    pub late_for: Option<Name>,
+    /// The meter.
+    pub meter: Name,
+}
+
+/// Where usage of some moment is billed.
+#[derive(Clone, Debug)]
+pub(super) struct Booking {
+    /// The name of the period that the moment lies in.
+    pub(super) period: Name,
+    /// The start of that period.
+    pub(super) start: LedgerTime,
+    /// The name of the open period that bills the usage.
+    pub(super) statement: Name,
+    key: PeriodKey,
+    is_late: bool,
+}
+
+impl Booking {
+    pub(super) fn total_key(&self, meter: &Name) -> TotalKey {
+        TotalKey {
+            statement: self.key.clone(),
+            late_for: self.is_late.then(|| self.period.clone()),
+            meter: meter.clone(),
+        }
+    }
+}
+
+impl Billing {
+    pub(super) fn put_open(&mut self, key: PeriodKey, period: BillingPeriod) {
+        self.by_end.insert((period.end, key.clone()));
+        self.open.put(key, Tagged(period));
+    }
+
+    /// Notes that a period has been closed into the statement with this number.
+    pub(super) fn note_closed(&mut self, license: &Name, period: BillingPeriod, statement: u64) {
+        let key = (license.clone(), period.start);
+        self.open.remove(&key);
+        self.by_end.remove(&(period.end, key));
+        let known = self.closed.get(license);
+        let mut recent = known.map(|it| it.recent.clone()).unwrap_or_default();
+        if recent.len() >= CLOSED_REMEMBERED_MAX {
+            recent.remove(0);
+        }
+        recent.push(period);
+        let closed = ClosedPeriods { statement, recent };
+        self.closed.put(license.clone(), Tagged(closed));
+    }
+}
+
+impl Ledger {
+    /// The open periods of a license, oldest first.
+    pub fn open_periods<'a>(
+        &'a self,
+        license: &Name,
+    ) -> impl DoubleEndedIterator<Item = &'a BillingPeriod> + use<'a> {
+        let all = (license.clone(), LedgerTime(0))..=(license.clone(), LedgerTime::NEVER);
+        self.billing.open.range(all).map(|(_, period)| &period.0)
+    }
+
+    /// The archive's number of a license's newest statement, or 0 if it has none.
+    #[must_use]
+    pub fn newest_statement(&self, license: &Name) -> u64 {
+        self.billing
+            .closed
+            .get(license)
+            .map_or(0, |it| it.statement)
+    }
+
+    /// The last few closed periods of a license, oldest first.
+    pub(in crate::ledger) fn recently_closed(&self, license: &Name) -> &[BillingPeriod] {
+        self.billing
+            .closed
+            .get(license)
+            .map_or(&[], |it| &it.recent)
+    }
+
+    /// The end of a license's last closed period. Usage from before it is late.
+    pub(super) fn closed_through(&self, license: &Name) -> LedgerTime {
+        let last = self.recently_closed(license).last();
+        last.map_or(LedgerTime(0), |period| period.end)
+    }
+
+    /// The period of a license that a moment lies in, whether it is open, closed or unused.
+    #[must_use]
+    pub fn period_at(&self, license: &Name, time: LedgerTime) -> Option<BillingPeriod> {
+        let known = || {
+            self.open_periods(license)
+                .chain(self.recently_closed(license))
+        };
+        if let Some(period) = known().find(|period| period.contains(time)) {
+            return Some(period.clone());
+        }
+        let record = self.catalog.license(license.as_str())?;
+        let (calendar, time_zone) = self.catalog.billing_calendar(record);
+        let whole = calendar.whole_span(Window::BillingPeriod, time)?;
+        let earlier_ends = known().map(|it| it.end).filter(|end| *end <= time);
+        let later_starts = known().map(|it| it.start).filter(|start| time < *start);
+        let start = earlier_ends.fold(whole.start, LedgerTime::max);
+        let name = if start == whole.start {
+            // Noon has the right date even if the zone's offset changed at the boundary.
+            let day = calendar.date(start.plus_ms(12 * HOUR_MS))?;
+            format!("{:04}-{:02}", day.year(), day.month())
+        } else {
+            calendar.date(start)?.to_string()
+        };
+        Some(BillingPeriod {
+            name: Name::new(&name).ok()?,
+            start,
+            end: later_starts.fold(whole.end, LedgerTime::min),
+            time_zone,
+        })
+    }
+
+    /// The period that bills late usage and corrections now: the present one, or the first after it
+    /// that was not closed early.
+    #[must_use]
+    pub fn period_of_adjustments(&self, license: &Name) -> Option<BillingPeriod> {
+        self.period_at(license, self.meta.time.max(self.closed_through(license)))
+    }
+
+    /// The period of this name if it is not closed, even if it has had no usage.
+    #[must_use]
+    pub fn unclosed_period(&self, license: &Name, name: &Name) -> Option<BillingPeriod> {
+        if let Some(open) = self.open_periods(license).find(|it| it.name == *name) {
+            return Some(open.clone());
+        }
+        let closed_through = self.closed_through(license);
+        let newest = self.period_of_adjustments(license);
+        let periods = std::iter::successors(newest, |period| {
+            self.period_at(license, LedgerTime(period.start.0.checked_sub(1)?))
+        });
+        periods
+            .take(SEARCHED_PERIODS_MAX)
+            .take_while(|period| period.start >= closed_through)
+            .find(|period| period.name == *name)
+    }
+
+    /// Opens a period that is not closed, unless it is open already.
+    pub(super) fn open_period(&mut self, license: &Name, period: &BillingPeriod) -> PeriodKey {
+        let key = (license.clone(), period.start);
+        if !self.billing.open.contains(&key) {
+            self.billing.put_open(key.clone(), period.clone());
+        }
+        key
+    }
+
+    /// Finds the period that bills usage of some moment, and opens it if necessary. Returns `None`
+    /// only for an unknown license or a time beyond the year 9999.
+    pub(super) fn book(&mut self, license: &Name, happened: LedgerTime) -> Option<Booking> {
+        let period = self.period_at(license, happened)?;
+        let is_late = happened < self.closed_through(license);
+        let billing = if is_late {
+            self.period_of_adjustments(license)?
+        } else {
+            period.clone()
+        };
+        Some(Booking {
+            key: self.open_period(license, &billing),
+            period: period.name,
+            start: period.start,
+            statement: billing.name,
+            is_late,
+        })
+    }
+
+    /// The totals on the statement of an open period.
+    pub fn period_totals<'a>(
+        &'a self,
+        license: &Name,
+        period: &BillingPeriod,
+    ) -> impl Iterator<Item = (&'a TotalKey, Units)> + use<'a> {
+        let statement = (license.clone(), period.start);
+        let first = TotalKey {
+            statement: statement.clone(),
+            late_for: None,
+            meter: Name::least(),
+        };
+        (self.billing.totals.range(first..))
+            .take_while(move |(key, _)| key.statement == statement)
+            .map(|(key, units)| (key, *units))
+    }
+
+    /// The open period that ended first, if its grace time is over.
+    pub(super) fn next_due_period(&self) -> Option<(&Name, &BillingPeriod)> {
+        let (end, key) = self.billing.by_end.first()?;
+        if self.meta.time < end.plus_ms(self.billing_settings().grace_ms) {
+            return None;
+        }
+        Some((&key.0, &self.billing.open.get(key)?.0))
+    }
+}

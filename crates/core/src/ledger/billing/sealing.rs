@@ -1,0 +1,204 @@
+//! Sums usage by key, meter and hour, and seals the sums into immutable usage records.
+//!
+//! Sums belong to a [`Round`]. A new round begins with each hour and whenever an administrator
+//! seals, and the sums of earlier rounds then never change again.
+
+use super::add_units;
+use super::archive::{ArchiveEntry, sha256};
+use super::periods::Booking;
+use crate::base::digest::hash64;
+use crate::base::hex;
+use crate::base::ids::Units;
+use crate::base::tagged::is_default;
+use crate::base::time::{HOUR_MS, LedgerTime};
+use crate::ledger::Ledger;
+use crate::model::account::{Environment, Name};
+use crate::protocol::command::UsageLine;
+use serde::{Deserialize, Serialize};
+
+/// The most records that one command seals. The rest is sealed by the following ticks.
+pub const SEALED_AT_ONCE_MAX: usize = 2048;
+
+/// The time during which a sum received its usage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Round {
+    /// The hour in which the usage was received, counted since 1970.
+    pub hour: u64,
+    /// How often an administrator had sealed by then.
+    pub seals: u64,
+    /// A hash of the cluster's id and incarnation at that time. A sum that is restored from a backup
+    /// keeps it, so its record gets the same id as before, and later usage gets other ids.
+    pub origin: u64,
+}
+
+/// What one sum counts. The id of its record is a hash of this.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct UnsealedKey {
+    /// When the usage was received.
+    pub round: Round,
+    /// The license.
+    pub license: Name,
+    /// Live or test.
+    pub environment: Environment,
+    /// The key's public id.
+    pub key: Name,
+    /// The meter.
+    pub meter: Name,
+    /// The start of the hour in which the usage happened, or of its period if that is later.
+    pub time: LedgerTime,
+    /// The period in which the usage happened, and the period whose statement bills it. Test usage
+    /// has neither.
+    pub periods: Option<(Name, Name)>,
+}
+
+impl UnsealedKey {
+    /// A key that sorts before all sums of a license in a round.
+    fn first_of(round: Round, license: Name) -> Self {
+        Self {
+            round,
+            license,
+            environment: Environment::Live,
+            key: Name::least(),
+            meter: Name::least(),
+            time: LedgerTime(0),
+            periods: None,
+        }
+    }
+}
+
+/// The usage of one meter by one key within one hour, as it is kept in the archive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageRecord {
+    /// 32 hexadecimal digits that identify the record.
+    pub id: String,
+    /// The start of the hour in which the usage happened, or of its period if that is later.
+    pub time: LedgerTime,
+    /// The start of the hour in which the usage was received.
+    pub received: LedgerTime,
+    /// The customer.
+    pub customer: Name,
+    /// The license.
+    pub license: Name,
+    /// Live or test.
+    pub environment: Environment,
+    /// The key's public id.
+    pub key: Name,
+    /// The meter.
+    pub meter: Name,
+    /// The number of units.
+    pub units: Units,
+    /// The period in which the usage happened.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub period: Option<Name>,
+    /// The period whose statement bills the usage.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub statement: Option<Name>,
+}
+
+impl Ledger {
+    fn round(&self) -> Round {
+        let cluster = self.cluster_id().map(|entry| entry.id.0);
+        Round {
+            hour: self.meta.time.hour(),
+            seals: self.billing.head().seals,
+            origin: hash64(&(cluster, self.meta.incarnation)),
+        }
+    }
+
+    pub(super) fn add_unsealed(
+        &mut self,
+        line: &UsageLine,
+        happened: LedgerTime,
+        booking: Option<Booking>,
+    ) {
+        let hour = LedgerTime(happened.hour().saturating_mul(HOUR_MS));
+        let key = UnsealedKey {
+            round: self.round(),
+            license: line.license.clone(),
+            environment: line.environment,
+            key: line.key.clone(),
+            meter: line.meter.clone(),
+            time: booking.as_ref().map_or(hour, |it| it.start.max(hour)),
+            periods: booking.map(|it| (it.period, it.statement)),
+        };
+        add_units(&mut self.billing.unsealed, &key, line.units);
+    }
+
+    /// The usage of a license that is in no record yet.
+    pub fn unsealed_usage<'a>(
+        &'a self,
+        license: &'a Name,
+    ) -> impl Iterator<Item = (&'a UnsealedKey, Units)> {
+        let sums = &self.billing.unsealed;
+        let first = sums.iter().next().map(|(key, _)| key.round);
+        let rounds = std::iter::successors(first, |round| {
+            let origin = round.origin.checked_add(1)?;
+            let after = UnsealedKey::first_of(Round { origin, ..*round }, Name::least());
+            sums.range(after..).next().map(|(key, _)| key.round)
+        });
+        rounds.flat_map(move |round| {
+            sums.range(UnsealedKey::first_of(round, license.clone())..)
+                .take_while(move |(key, _)| key.round == round && key.license == *license)
+                .map(|(key, units)| (key, *units))
+        })
+    }
+
+    /// True if sums of earlier rounds are waiting to be sealed.
+    #[must_use]
+    pub fn has_usage_to_seal(&self) -> bool {
+        let first = self.billing.unsealed.iter().next();
+        first.is_some_and(|(key, _)| key.round < self.round())
+    }
+
+    /// Ends the present round and begins to seal it. Returns false if there was nothing to seal.
+    pub(in crate::ledger) fn seal_now(&mut self) -> bool {
+        if self.billing.unsealed.is_empty() {
+            return false;
+        }
+        (self.billing).update_head(|head| head.seals = head.seals.saturating_add(1));
+        self.seal_due_usage();
+        true
+    }
+
+    pub(super) fn seal_due_usage(&mut self) {
+        let round = self.round();
+        let keys = self.billing.unsealed.iter().map(|(key, _)| key);
+        let due = keys.take_while(|key| key.round < round);
+        self.seal(due.take(SEALED_AT_ONCE_MAX).cloned().collect());
+    }
+
+    /// Seals the sums that a closed statement bills. No usage can be added to them any more, so the
+    /// round need not end.
+    pub(in crate::ledger) fn seal_statement(&mut self, license: &Name, period: &Name) {
+        let keys = self.unsealed_usage(license).map(|(key, _)| key);
+        let billed = keys.filter(|key| key.periods.as_ref().is_some_and(|(_, on)| on == period));
+        self.seal(billed.take(SEALED_AT_ONCE_MAX).cloned().collect());
+    }
+
+    fn seal(&mut self, keys: Vec<UnsealedKey>) {
+        let mut entries = Vec::with_capacity(keys.len());
+        for key in keys {
+            let units = self.billing.unsealed.remove(&key).unwrap_or(0);
+            // Only usage of a known license is summed, and licenses are never removed.
+            let Some(license) = self.catalog.license(key.license.as_str()) else {
+                continue;
+            };
+            let id = hex::encode(&sha256(b"tollgate-usage-1\0", &key)[..16]);
+            let (period, statement) = key.periods.unzip();
+            entries.push(ArchiveEntry::Usage(UsageRecord {
+                id,
+                time: key.time,
+                received: LedgerTime(key.round.hour.saturating_mul(HOUR_MS)),
+                customer: license.customer.clone(),
+                license: key.license,
+                environment: key.environment,
+                key: key.key,
+                meter: key.meter,
+                units,
+                period,
+                statement,
+            }));
+        }
+        self.append_to_archive(entries);
+    }
+}

@@ -1,0 +1,241 @@
+//! Builds the statement of a period, and closes it into the archive and the audit chain.
+
+use super::archive::{ArchiveEntry, sha256};
+use super::periods::{BillingPeriod, TotalKey};
+use super::split::{MeterUsage, Remainders};
+use crate::base::tagged::{Tagged, is_default};
+use crate::base::time::LedgerTime;
+use crate::ledger::Ledger;
+use crate::model::account::Name;
+use crate::protocol::billing::Part;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The most corrections that one statement bills.
+pub const CORRECTIONS_PER_STATEMENT_MAX: usize = 1000;
+/// The most statements that one `Tick` closes. It closes fewer if they have many lines.
+pub const CLOSED_PER_TICK_MAX: usize = 256;
+/// The most lines in one entry of the archive. A line has less than 900 bytes, so an entry fits
+/// into a stored record of 64 KiB.
+const LINES_PER_ENTRY_MAX: usize = 48;
+
+/// The live usage of one license in one billing period.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Statement {
+    /// The customer.
+    pub customer: Name,
+    /// The license.
+    pub license: Name,
+    /// The license's plan when the statement was made.
+    pub plan: Name,
+    /// The period.
+    pub period: BillingPeriod,
+    /// When the cluster began to keep statements, if that was after the period's start. Usage that
+    /// was recorded before then is missing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub incomplete_before: Option<LedgerTime>,
+    /// The usage, then the late usage, then the corrections.
+    pub lines: Vec<Line>,
+    /// How the statement was closed. A draft has none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub closing: Option<Closing>,
+    /// The archive's number of the license's previous statement, or 0 if there is none.
+    pub previous: u64,
+}
+
+impl Statement {
+    /// The SHA-256 of the whole statement, which the audit entry of its closing holds.
+    #[must_use]
+    pub fn hash(&self) -> [u8; 32] {
+        sha256(b"tollgate-statement-1\0", self)
+    }
+
+    /// Divides the statement into entries that each fit into a stored record.
+    fn into_entries(mut self) -> Vec<ArchiveEntry> {
+        let rest = (self.lines).split_off(self.lines.len().min(LINES_PER_ENTRY_MAX));
+        let more = rest.chunks(LINES_PER_ENTRY_MAX);
+        let first = ArchiveEntry::Statement {
+            statement: self,
+            more: more.len() as u64,
+        };
+        let more = more.map(|lines| ArchiveEntry::Lines(lines.to_vec()));
+        std::iter::once(first).chain(more).collect()
+    }
+}
+
+/// One line of a statement.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Line {
+    /// Usage that happened in the statement's period.
+    Usage(MeterUsage),
+    /// Usage that was reported after its own period was closed.
+    Late {
+        /// The period in which it happened.
+        period: Name,
+        /// The usage.
+        usage: MeterUsage,
+    },
+    /// A correction by an administrator.
+    Correction(Correction),
+}
+
+/// A correction of a period by an administrator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Correction {
+    /// The period that is corrected.
+    pub period: Name,
+    /// The meter.
+    pub meter: Name,
+    /// The part of the usage that is corrected.
+    pub part: Part,
+    /// The units that are added, or taken off if the number is negative.
+    pub units: i64,
+    /// Why.
+    pub reason: Arc<str>,
+    /// Who made it.
+    pub by: Name,
+    /// When it was made.
+    pub time: LedgerTime,
+}
+
+/// How a statement was closed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Closing {
+    /// When.
+    pub time: LedgerTime,
+    /// By whom.
+    pub by: Name,
+    /// Why.
+    pub reason: Arc<str>,
+    /// The number of the audit entry that holds the statement's hash.
+    pub audit_entry: u64,
+}
+
+impl Ledger {
+    /// The statement that a period which is not closed would get if it were closed now.
+    #[must_use]
+    pub fn draft(&self, license: &Name, period: &BillingPeriod) -> Option<Statement> {
+        self.build_statement(license, period, &mut Remainders::new())
+    }
+
+    fn build_statement(
+        &self,
+        license: &Name,
+        period: &BillingPeriod,
+        remainders: &mut Remainders,
+    ) -> Option<Statement> {
+        let record = self.catalog.license(license.as_str())?;
+        let mut lines = Vec::new();
+        for (key, units) in self.period_totals(license, period) {
+            lines.push(match &key.late_for {
+                None => Line::Usage(self.split_total((key, units), Some(period), remainders)),
+                Some(name) => {
+                    let mut closed = self.recently_closed(license).iter();
+                    let closed = closed.find(|period| period.name == *name);
+                    Line::Late {
+                        period: name.clone(),
+                        usage: self.split_total((key, units), closed, remainders),
+                    }
+                }
+            });
+        }
+        let corrections = self.corrections(license, period);
+        lines.extend(corrections.map(|(_, it)| Line::Correction(it.clone())));
+        let upgraded_at = self.billing.head().upgraded_at;
+        Some(Statement {
+            customer: record.customer.clone(),
+            license: license.clone(),
+            plan: record.plan.clone(),
+            period: period.clone(),
+            incomplete_before: upgraded_at.filter(|time| period.start <= *time),
+            lines,
+            closing: None,
+            previous: self.newest_statement(license),
+        })
+    }
+
+    /// The corrections that an open period bills, by the number of their audit entry.
+    pub(in crate::ledger) fn corrections<'a>(
+        &'a self,
+        license: &Name,
+        period: &BillingPeriod,
+    ) -> impl Iterator<Item = (u64, &'a Correction)> + use<'a> {
+        let key = (license.clone(), period.start);
+        let all = (key.clone(), 0)..=(key, u64::MAX);
+        let corrections = self.billing.corrections.range(all);
+        corrections.map(|((_, number), correction)| (*number, &correction.0))
+    }
+
+    /// Puts a correction on the statement of a period that is not closed. Its audit entry must be
+    /// the newest one.
+    pub(in crate::ledger) fn add_correction(
+        &mut self,
+        license: &Name,
+        period: &BillingPeriod,
+        correction: Correction,
+    ) {
+        let key = (self.open_period(license, period), self.meta.audit_head.0);
+        self.billing.corrections.put(key, Tagged(correction));
+    }
+
+    /// Closes a period before which the license has no open one. Returns the number of entries that
+    /// the statement takes in the archive.
+    pub(in crate::ledger) fn close_period(
+        &mut self,
+        license: &Name,
+        period: BillingPeriod,
+        (by, reason): (&Name, &Arc<str>),
+    ) -> usize {
+        let mut remainders = Remainders::new();
+        let Some(mut statement) = self.build_statement(license, &period, &mut remainders) else {
+            unreachable!("a period belongs to a license, and licenses are never removed");
+        };
+        statement.closing = Some(Closing {
+            time: self.meta.time,
+            by: by.clone(),
+            reason: reason.clone(),
+            audit_entry: self.meta.audit_head.0.saturating_add(1),
+        });
+        self.billing.keep_remainders(remainders);
+        self.retire_unassigned(license);
+        self.remove_lines(license, &period);
+        self.audit_closing(&statement, (by, reason));
+        let number = self.archive_newest().saturating_add(1);
+        self.billing.note_closed(license, period, number);
+        let entries = statement.into_entries();
+        let count = entries.len();
+        self.append_to_archive(entries);
+        count
+    }
+
+    fn remove_lines(&mut self, license: &Name, period: &BillingPeriod) {
+        let totals = self.period_totals(license, period);
+        for key in totals
+            .map(|(key, _)| key.clone())
+            .collect::<Vec<TotalKey>>()
+        {
+            self.billing.totals.remove(&key);
+            self.billing.beyond.remove(&key);
+        }
+        let corrections = self.corrections(license, period);
+        for number in corrections.map(|(number, _)| number).collect::<Vec<_>>() {
+            let key = ((license.clone(), period.start), number);
+            self.billing.corrections.remove(&key);
+        }
+    }
+
+    pub(super) fn close_due_periods(&mut self) {
+        let mut room = CLOSED_PER_TICK_MAX;
+        while room > 0
+            && let Some((license, period)) = self.next_due_period()
+        {
+            let (license, period) = (license.clone(), period.clone());
+            let Ok(by) = Name::new("tollgate") else {
+                unreachable!("this is a valid name");
+            };
+            let reason = "the period has ended and its grace time is over".into();
+            room = room.saturating_sub(self.close_period(&license, period, (&by, &reason)));
+        }
+    }
+}

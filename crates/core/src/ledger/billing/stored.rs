@@ -1,0 +1,179 @@
+//! Converts the tables of billing and the entries of the archive to and from stored records.
+
+use super::archive::{ArchiveEntry, Handover};
+use super::periods::{BillingPeriod, ClosedPeriods, PeriodKey, TotalKey};
+use super::sealing::UnsealedKey;
+use super::split::{QuotaUse, Unassigned, UnassignedKey};
+use super::statement::Correction;
+use super::{Billing, Head};
+use crate::base::ids::Units;
+use crate::base::table::Table;
+use crate::base::tagged::Tagged;
+use crate::ledger::records::{Record, RecordKey};
+use crate::model::account::Name;
+use serde::{Deserialize, Serialize};
+use std::hash::Hash;
+
+/// The name of a record of billing. Add new variants only at the end.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum BillingKey {
+    /// The one [`Head`].
+    Head,
+    /// An entry of the archive, by its number.
+    Archive(u64),
+    /// The first entry of a day, counted since 1970.
+    Day(u64),
+    /// The closed periods of a license.
+    Closed(Name),
+    /// An open period.
+    Open(PeriodKey),
+    /// The total of a meter on an open statement.
+    Total(TotalKey),
+    /// The units of a total that were beyond quotas.
+    Beyond(TotalKey),
+    /// Units beyond a quota that are on no statement yet.
+    Unassigned(UnassignedKey),
+    /// Usage that is in no record yet.
+    Unsealed(UnsealedKey),
+    /// A correction on an open statement, by the number of its audit entry.
+    Correction((PeriodKey, u64)),
+}
+
+/// A record of billing. It is stored in the tagged encoding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BillingRecord {
+    /// See [`BillingKey::Head`].
+    Head(Head),
+    /// See [`BillingKey::Archive`].
+    Archive(Box<ArchiveEntry>),
+    /// See [`BillingKey::Day`].
+    Day(u64),
+    /// See [`BillingKey::Closed`].
+    Closed(ClosedPeriods),
+    /// See [`BillingKey::Open`].
+    Open(BillingPeriod),
+    /// See [`BillingKey::Total`].
+    Total(Units),
+    /// See [`BillingKey::Beyond`].
+    Beyond(Vec<QuotaUse>),
+    /// See [`BillingKey::Unassigned`].
+    Unassigned(Unassigned),
+    /// See [`BillingKey::Unsealed`].
+    Unsealed(Units),
+    /// See [`BillingKey::Correction`].
+    Correction(Correction),
+}
+
+impl From<BillingKey> for RecordKey {
+    fn from(key: BillingKey) -> Self {
+        Self::Billing(Box::new(key))
+    }
+}
+
+impl From<BillingRecord> for Record {
+    fn from(record: BillingRecord) -> Self {
+        Self::Billing(Box::new(Tagged(record)))
+    }
+}
+
+fn keys<K: Ord + Clone + Hash, V: Hash>(
+    table: &Table<K, V>,
+    name: fn(K) -> BillingKey,
+) -> impl Iterator<Item = BillingKey> {
+    table.iter().map(move |(key, _)| name(key.clone()))
+}
+
+fn dirty<K: Ord + Clone + Hash, V: Hash>(
+    table: &mut Table<K, V>,
+    name: fn(K) -> BillingKey,
+) -> impl Iterator<Item = BillingKey> {
+    table.take_dirty().into_iter().map(name)
+}
+
+impl Billing {
+    pub(in crate::ledger) fn digest(&self) -> u128 {
+        [
+            self.head.digest(),
+            self.days.digest(),
+            self.closed.digest(),
+            self.open.digest(),
+            self.totals.digest(),
+            self.beyond.digest(),
+            self.unassigned.digest(),
+            self.unsealed.digest(),
+            self.corrections.digest(),
+        ]
+        .into_iter()
+        .fold(0, u128::wrapping_add)
+    }
+
+    pub(in crate::ledger) fn take_dirty(&mut self) -> impl Iterator<Item = RecordKey> {
+        let head = self.head().clone();
+        (self.handover.take_changed(&head).map(BillingKey::Archive))
+            .chain(dirty(&mut self.head, |()| BillingKey::Head))
+            .chain(dirty(&mut self.days, BillingKey::Day))
+            .chain(dirty(&mut self.closed, BillingKey::Closed))
+            .chain(dirty(&mut self.open, BillingKey::Open))
+            .chain(dirty(&mut self.totals, BillingKey::Total))
+            .chain(dirty(&mut self.beyond, BillingKey::Beyond))
+            .chain(dirty(&mut self.unassigned, BillingKey::Unassigned))
+            .chain(dirty(&mut self.unsealed, BillingKey::Unsealed))
+            .chain(dirty(&mut self.corrections, BillingKey::Correction))
+            .map(RecordKey::from)
+    }
+
+    /// The record under a key. An entry of the archive is found only until the store has it.
+    pub(in crate::ledger) fn record(&self, key: &BillingKey) -> Option<Record> {
+        use {BillingKey as K, BillingRecord as R};
+        let record = match key {
+            K::Head => R::Head(self.head.get(&())?.0.clone()),
+            K::Archive(number) => R::Archive(Box::new(self.handover.recent.get(number)?.clone())),
+            K::Day(day) => R::Day(*self.days.get(day)?),
+            K::Closed(license) => R::Closed(self.closed.get(license)?.0.clone()),
+            K::Open(key) => R::Open(self.open.get(key)?.0.clone()),
+            K::Total(key) => R::Total(*self.totals.get(key)?),
+            K::Beyond(key) => R::Beyond(self.beyond.get(key)?.0.clone()),
+            K::Unassigned(key) => R::Unassigned(self.unassigned.get(key)?.0.clone()),
+            K::Unsealed(key) => R::Unsealed(*self.unsealed.get(key)?),
+            K::Correction(key) => R::Correction(self.corrections.get(key)?.0.clone()),
+        };
+        Some(record.into())
+    }
+
+    /// Every record except the entries of the archive.
+    pub(in crate::ledger) fn records(&self) -> impl Iterator<Item = (RecordKey, Record)> {
+        keys(&self.head, |()| BillingKey::Head)
+            .chain(keys(&self.days, BillingKey::Day))
+            .chain(keys(&self.closed, BillingKey::Closed))
+            .chain(keys(&self.open, BillingKey::Open))
+            .chain(keys(&self.totals, BillingKey::Total))
+            .chain(keys(&self.beyond, BillingKey::Beyond))
+            .chain(keys(&self.unassigned, BillingKey::Unassigned))
+            .chain(keys(&self.unsealed, BillingKey::Unsealed))
+            .chain(keys(&self.corrections, BillingKey::Correction))
+            .filter_map(|key| self.record(&key).map(|record| (key.into(), record)))
+    }
+
+    /// Puts a stored record back. Returns false if it does not fit its key.
+    pub(in crate::ledger) fn restore(&mut self, key: &BillingKey, record: BillingRecord) -> bool {
+        use {BillingKey as K, BillingRecord as R};
+        match (key.clone(), record) {
+            (K::Head, R::Head(head)) => {
+                self.handover = Handover::at(&head);
+                self.head.put((), Tagged(head));
+            }
+            (K::Archive(_), R::Archive(_)) => {}
+            (K::Day(day), R::Day(first)) => self.days.put(day, first),
+            (K::Closed(license), R::Closed(it)) => self.closed.put(license, Tagged(it)),
+            (K::Open(key), R::Open(period)) => self.put_open(key, period),
+            (K::Total(key), R::Total(units)) => self.totals.put(key, units),
+            (K::Beyond(key), R::Beyond(quotas)) => self.beyond.put(key, Tagged(quotas)),
+            (K::Unassigned(key), R::Unassigned(it)) => self.unassigned.put(key, Tagged(it)),
+            (K::Unsealed(key), R::Unsealed(units)) => self.unsealed.put(key, units),
+            (K::Correction(key), R::Correction(it)) => self.corrections.put(key, Tagged(it)),
+            _ => return false,
+        }
+        true
+    }
+}

@@ -1,0 +1,134 @@
+//! Converts the ledger's usage records and statements into the types of the admin API.
+
+use tollgate_api::statements as api;
+use tollgate_api::usage::UsageRecord;
+use tollgate_core::account::Name;
+use tollgate_core::hex;
+use tollgate_core::ledger::billing::sealing;
+use tollgate_core::ledger::billing::split::MeterUsage;
+use tollgate_core::ledger::billing::statement::{Correction, Line, Statement};
+use tollgate_core::protocol::billing::Part;
+use tollgate_core::time::LedgerTime;
+
+/// The milliseconds of an hour.
+pub(crate) const HOUR_MS: u64 = 3_600_000;
+
+/// The usage record with this number in the archive.
+pub(crate) fn usage_record(number: u64, record: &sealing::UsageRecord) -> UsageRecord {
+    UsageRecord {
+        id: record.id.clone(),
+        number,
+        hour: LedgerTime(record.time.hour() * HOUR_MS).to_string(),
+        time: record.time.to_string(),
+        time_ms: record.time.0,
+        received_ms: record.received.0,
+        customer: record.customer.to_string(),
+        license: record.license.to_string(),
+        key: record.key.to_string(),
+        meter: record.meter.to_string(),
+        units: record.units,
+        environment: record.environment.to_string(),
+        period: record.period.as_ref().map(Name::to_string),
+        statement: record.statement.as_ref().map(Name::to_string),
+    }
+}
+
+/// A draft, which closes `grace_ms` after the end of its period.
+pub(crate) fn draft(statement: &Statement, grace_ms: u64) -> api::Statement {
+    api::Statement {
+        closes_at_ms: Some(statement.period.end.plus_ms(grace_ms).0),
+        ..contents(statement, api::StatementStatus::Draft)
+    }
+}
+
+/// The closed statement with this number in the archive. Its hash is computed from what was read,
+/// so that a comparison with the audit log detects a change.
+pub(crate) fn closed(number: u64, statement: &Statement) -> api::Statement {
+    let closed = statement.closing.as_ref().map(|closing| api::Closing {
+        time_ms: closing.time.0,
+        by: closing.by.to_string(),
+        reason: closing.reason.to_string(),
+        hash: hex::encode(&statement.hash()),
+        audit_entry: closing.audit_entry,
+        number,
+    });
+    api::Statement {
+        closed,
+        ..contents(statement, api::StatementStatus::Closed)
+    }
+}
+
+fn contents(statement: &Statement, status: api::StatementStatus) -> api::Statement {
+    let own = &statement.period;
+    let (mut meters, mut adjustments) = (Vec::new(), Vec::new());
+    for line in &statement.lines {
+        match line {
+            Line::Usage(usage) => meters.push(meter_usage(usage)),
+            Line::Late { period, usage } => adjustments.push(late_usage(&own.name, period, usage)),
+            Line::Correction(it) => adjustments.push(correction(&own.name, it)),
+        }
+    }
+    api::Statement {
+        customer: statement.customer.to_string(),
+        license: statement.license.to_string(),
+        period: own.name.to_string(),
+        start_ms: own.start.0,
+        end_ms: own.end.0,
+        time_zone: own.time_zone.to_string(),
+        plan: statement.plan.to_string(),
+        status,
+        meters,
+        adjustments,
+        incomplete_before_ms: statement.incomplete_before.map(|time| time.0),
+        closes_at_ms: None,
+        closed: None,
+        later_adjustments: Vec::new(),
+    }
+}
+
+fn meter_usage(usage: &MeterUsage) -> api::MeterUsage {
+    api::MeterUsage {
+        meter: usage.meter.to_string(),
+        units: usage.units,
+        included: usage.included,
+        credits: usage.credits,
+        grace: usage.grace,
+        overage: usage.overage,
+    }
+}
+
+fn late_usage(statement: &Name, period: &Name, usage: &MeterUsage) -> api::Adjustment {
+    let signed = |units: u64| i64::try_from(units).unwrap_or(i64::MAX);
+    api::Adjustment {
+        kind: api::AdjustmentKind::LateUsage,
+        period: period.to_string(),
+        statement: statement.to_string(),
+        meter: usage.meter.to_string(),
+        units: signed(usage.units),
+        included: signed(usage.included),
+        credits: signed(usage.credits),
+        grace: signed(usage.grace),
+        overage: signed(usage.overage),
+        reason: format!("reported after period {period} was closed"),
+        by: None,
+        time_ms: None,
+    }
+}
+
+fn correction(statement: &Name, correction: &Correction) -> api::Adjustment {
+    let of = |part| i64::from(correction.part == part) * correction.units;
+    api::Adjustment {
+        kind: api::AdjustmentKind::Correction,
+        period: correction.period.to_string(),
+        statement: statement.to_string(),
+        meter: correction.meter.to_string(),
+        units: correction.units,
+        included: of(Part::Included),
+        credits: of(Part::Credits),
+        grace: of(Part::Grace),
+        overage: of(Part::Overage),
+        reason: correction.reason.to_string(),
+        by: Some(correction.by.to_string()),
+        time_ms: Some(correction.time.0),
+    }
+}
