@@ -114,6 +114,8 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
         Command::Cluster { command } => on_runtime(commands::cluster::run(cli.output, command)),
         Command::Deploy(command) => commands::deploy::run(cli.output, command),
         Command::Usage(args) => on_runtime(commands::inspect::usage(cli.output, args)),
+        Command::Usage(args) => on_runtime(commands::usage::run(cli.output, args)),
+        Command::Statement(args) => on_runtime(commands::statement::run(cli.output, args)),
         Command::Accounts(args) => on_runtime(commands::inspect::accounts(cli.output, args)),
         Command::Credit { command } => on_runtime(commands::credit::run(cli.output, command)),
         Command::Events(args) => on_runtime(commands::events::run(cli.output, args)),

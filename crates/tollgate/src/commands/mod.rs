@@ -25,7 +25,9 @@ pub mod node;
 pub mod replay;
 pub mod seat;
 pub mod server;
+pub mod statement;
 mod unknown_filter;
+pub mod usage;
 pub mod write_off;
 
 // These paths are part of the released API.

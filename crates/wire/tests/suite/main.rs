@@ -2,6 +2,7 @@
 
 mod golden;
 mod golden_access;
+mod golden_billing;
 mod golden_credentials;
 mod golden_edge_usage;
 mod golden_estimates;

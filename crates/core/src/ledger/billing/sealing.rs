@@ -52,6 +52,12 @@ pub struct UnsealedKey {
 }
 
 impl UnsealedKey {
+    /// The id of the record that the sum becomes.
+    #[must_use]
+    pub fn record_id(&self) -> String {
+        hex::encode(&sha256(b"tollgate-usage-1\0", self)[..16])
+    }
+
     /// A key that sorts before all sums of a license in a round.
     fn first_of(round: Round, license: Name) -> Self {
         Self {
@@ -183,7 +189,7 @@ impl Ledger {
             let Some(license) = self.catalog.license(key.license.as_str()) else {
                 continue;
             };
-            let id = hex::encode(&sha256(b"tollgate-usage-1\0", &key)[..16]);
+            let id = key.record_id();
             let (period, statement) = key.periods.unzip();
             entries.push(ArchiveEntry::Usage(UsageRecord {
                 id,

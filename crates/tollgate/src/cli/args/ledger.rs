@@ -7,7 +7,11 @@ use std::path::PathBuf;
 
 /// Options of `usage`.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct Usage {
+    /// The subcommand to run. Without one, the usage is shown.
+    #[command(subcommand)]
+    pub command: Option<super::UsageCommand>,
     /// Show only the usage of this customer.
     #[arg(long)]
     pub customer: Option<String>,

@@ -12,6 +12,7 @@ mod duration;
 mod explain;
 mod ledger;
 mod seat;
+mod statement;
 mod traffic;
 
 pub use access::{AccessReview, Approval, Decide, NewToken, Policy, ReviewFormat, Token};
@@ -24,6 +25,7 @@ pub use duration::Overlap;
 pub use explain::Explain;
 pub use ledger::{Accounts, Audit, Usage, WriteOff};
 pub use seat::{Seat, SeatChange};
+pub use statement::{BillingSettings, RecordFormat, Statement, StatementCommand, UsageCommand, UsageExport};
 pub use traffic::{Backtest, Replay, Speed};
 
 use crate::cli::output::Format;
@@ -126,7 +128,13 @@ pub enum Command {
     #[command(flatten)]
     Deploy(Deploy),
     /// Show metered usage.
+    /// Show metered usage, export it, or reconcile it with the statements.
     Usage(Usage),
+    /// Show, close or correct the statement of a license for a billing period.
+    ///
+    /// A statement divides the live usage of each meter into included units, credits, grace and
+    /// overage.
+    Statement(Statement),
     /// Show quota accounts with their settled units, outstanding units and limits.
     ///
     /// If any account has used credits or overage, the table also shows how the usage divides.

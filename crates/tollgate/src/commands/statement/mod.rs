@@ -1,0 +1,154 @@
+//! `tollgate statement`: shows, lists, closes and corrects statements, and changes their settings.
+
+mod text;
+
+use super::change::{post, send};
+use super::unknown_filter::warn_if_unknown;
+use crate::admin::client::AdminClient;
+use crate::admin::responses::{self, encode};
+use crate::cli::args::{self, BillingSettings, Change, Overlap, Reach, StatementCommand};
+use crate::cli::output::{Failure, Format, say, show};
+use hyper::Method;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tollgate_api::statements::{
+    self as api, CloseStatement, NewAdjustment, Statement, UpdateBillingSettings,
+};
+
+const SETTINGS_PATH: &str = "/admin/v1/billing/settings";
+
+/// The number of statements requested per page.
+const PAGE: usize = 1000;
+
+/// Runs the command.
+///
+/// # Errors
+/// Fails with the node's error message.
+pub async fn run(format: Format, args: &args::Statement) -> Result<(), Failure> {
+    match &args.command {
+        None => {
+            let license = args.license.as_deref().unwrap_or_default();
+            show_one(format, &args.admin, &path(license, &args.period)).await
+        }
+        Some(StatementCommand::Show {
+            license,
+            period,
+            admin,
+        }) => show_one(format, admin, &path(license, period)).await,
+        Some(StatementCommand::List {
+            customer,
+            license,
+            period,
+            admin,
+        }) => {
+            let client = AdminClient::from_args(admin).await?;
+            let filters = [customer, license, period].map(Option::as_deref);
+            list(format, &client, filters).await
+        }
+        Some(StatementCommand::Close {
+            license,
+            period,
+            change,
+            admin,
+        }) => {
+            let reason = Some(change.reason.clone());
+            let path = format!("{}/close", path(license, period));
+            let body = json!(CloseStatement { reason });
+            change_one(format, admin, &path, change, &body).await
+        }
+        Some(StatementCommand::Adjust {
+            license,
+            period,
+            meter,
+            units,
+            part,
+            change,
+            admin,
+        }) => {
+            let body = json!(NewAdjustment {
+                meter: meter.clone(),
+                units: *units,
+                part: serde_json::from_value(json!(part)).map_err(Failure::usage)?,
+                reason: Some(change.reason.clone()),
+            });
+            let path = format!("{}/adjustments", path(license, period));
+            change_one(format, admin, &path, change, &body).await
+        }
+        Some(StatementCommand::Settings(args)) => settings(format, args).await,
+    }
+}
+
+fn path(license: &str, period: &str) -> String {
+    let (license, period) = (encode(license), encode(period));
+    format!("/admin/v1/licenses/{license}/statements/{period}")
+}
+
+fn decode<T: DeserializeOwned>(response: Value) -> Result<T, Failure> {
+    serde_json::from_value(response)
+        .map_err(|error| Failure::failed(format!("the node sent an invalid response: {error}")))
+}
+
+async fn show_one(format: Format, admin: &Reach, path: &str) -> Result<(), Failure> {
+    let client = AdminClient::from_args(admin).await?;
+    show(format, &client.get(path).await?, text::statement)
+}
+
+async fn change_one(
+    format: Format,
+    admin: &Reach,
+    path: &str,
+    change: &Change,
+    body: &Value,
+) -> Result<(), Failure> {
+    let client = AdminClient::from_args(admin).await?;
+    let statement = decode(post(&client, path, change, body).await?)?;
+    show(format, &statement, text::statement)
+}
+
+async fn list(
+    format: Format,
+    client: &AdminClient,
+    [customer, license, period]: [Option<&str>; 3],
+) -> Result<(), Failure> {
+    let filters = [
+        ("customer", customer),
+        ("license", license),
+        ("period", period),
+    ];
+    let path = responses::filtered("/admin/v1/statements", &filters);
+    let rows = responses::pages(client, &path, "statements", PAGE).await?;
+    let statements: Vec<Statement> = decode(rows.into())?;
+    if statements.is_empty() {
+        warn_if_unknown(client, "customer", customer).await;
+        warn_if_unknown(client, "license", license).await;
+        say(format, "there are no statements to show");
+    }
+    show(format, &statements, |statements| text::list(statements))
+}
+
+async fn settings(format: Format, args: &BillingSettings) -> Result<(), Failure> {
+    let client = AdminClient::from_args(&args.admin).await?;
+    let settings: api::BillingSettings = match &args.reason {
+        None => client.get(SETTINGS_PATH).await?,
+        Some(reason) => {
+            let change = Change {
+                reason: reason.clone(),
+                idempotency_key: args.idempotency_key.clone(),
+                base_revision: None,
+            };
+            let body = json!(UpdateBillingSettings {
+                grace_ms: args.grace.map(|grace| grace.0),
+                retention_days: args.retention_days,
+                reason: Some(reason.clone()),
+            });
+            decode(send(&client, Method::PUT, SETTINGS_PATH, &change, &body).await?)?
+        }
+    };
+    show(format, &settings, |settings| {
+        format!(
+            "Periods close {} after their end.\nStatements and usage records are kept for {} days.",
+            Overlap(settings.grace_ms),
+            settings.retention_days
+        )
+    })
+}

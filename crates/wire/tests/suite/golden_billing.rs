@@ -1,0 +1,227 @@
+//! Freezes the encoding of the commands and records of billing, and the hashes that are derived from
+//! them.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use expect_test::expect;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt::Debug;
+use tollgate_core::account::{Environment, Name, Window};
+use tollgate_core::digest::hash64;
+use tollgate_core::hex;
+use tollgate_core::ledger::billing::archive::ArchiveEntry;
+use tollgate_core::ledger::billing::periods::{BillingPeriod, ClosedPeriods, TotalKey};
+use tollgate_core::ledger::billing::sealing::{Round, UnsealedKey, UsageRecord};
+use tollgate_core::ledger::billing::split::{
+    Beyond, MeterUsage, QuotaUse, Unassigned, UnassignedKey,
+};
+use tollgate_core::ledger::billing::statement::{Closing, Correction, Line, Statement};
+use tollgate_core::ledger::billing::stored::{BillingKey, BillingRecord};
+use tollgate_core::ledger::billing::{Head, Settings};
+use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::protocol::admin::Change;
+use tollgate_core::protocol::billing::{BillingChange, Part};
+use tollgate_core::time::LedgerTime;
+use tollgate_wire::codec;
+
+const BUDGET: usize = codec::budget(64 * 1024);
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+/// The bytes of a value, which must decode to the same value.
+fn bytes<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> String {
+    let bytes = codec::encode(value).unwrap();
+    assert_eq!(&codec::decode::<T, BUDGET>(&bytes).unwrap(), value);
+    hex::encode(&bytes)
+}
+
+fn period() -> BillingPeriod {
+    BillingPeriod {
+        name: name("2027-01"),
+        start: LedgerTime(1000),
+        end: LedgerTime(2000),
+        time_zone: "UTC".into(),
+    }
+}
+
+fn correction() -> Correction {
+    Correction {
+        period: name("2026-12"),
+        meter: name("m"),
+        part: Part::Credits,
+        units: -5,
+        reason: "why".into(),
+        by: name("ops"),
+        time: LedgerTime(1500),
+    }
+}
+
+fn statement() -> Statement {
+    let usage = MeterUsage {
+        meter: name("m"),
+        units: 10,
+        included: 4,
+        credits: 3,
+        grace: 2,
+        overage: 1,
+    };
+    let late = Line::Late {
+        period: name("2026-12"),
+        usage: usage.clone(),
+    };
+    Statement {
+        customer: name("c"),
+        license: name("l"),
+        plan: name("p"),
+        period: period(),
+        incomplete_before: Some(LedgerTime(1100)),
+        lines: vec![Line::Usage(usage), late, Line::Correction(correction())],
+        closing: Some(Closing {
+            time: LedgerTime(3000),
+            by: name("ops"),
+            reason: "why".into(),
+            audit_entry: 9,
+        }),
+        previous: 2,
+    }
+}
+
+fn unsealed_key() -> UnsealedKey {
+    UnsealedKey {
+        round: Round {
+            hour: 1,
+            seals: 2,
+            origin: 3,
+        },
+        license: name("l"),
+        environment: Environment::Live,
+        key: name("k"),
+        meter: name("m"),
+        time: LedgerTime(1000),
+        periods: Some((name("2026-12"), name("2027-01"))),
+    }
+}
+
+fn records() -> Vec<(BillingKey, BillingRecord)> {
+    use {BillingKey as K, BillingRecord as R};
+    let open = (name("l"), LedgerTime(1000));
+    let total = TotalKey {
+        statement: open.clone(),
+        late_for: Some(name("2026-12")),
+        meter: name("m"),
+    };
+    let beyond = Beyond {
+        credits: 1,
+        overage: 2,
+        grace: 3,
+    };
+    let head = Head {
+        settings: Settings {
+            grace_ms: 60_000,
+            retention_days: 90,
+        },
+        oldest: 1,
+        newest: 2,
+        hash: [7; 32],
+        seals: 3,
+        upgraded_at: Some(LedgerTime(1100)),
+        next_to_open: Some(name("l")),
+    };
+    let usage = ArchiveEntry::Usage(UsageRecord {
+        id: "00ff".into(),
+        time: LedgerTime(1000),
+        received: LedgerTime(2000),
+        customer: name("c"),
+        license: name("l"),
+        environment: Environment::Live,
+        key: name("k"),
+        meter: name("m"),
+        units: 10,
+        period: Some(name("2026-12")),
+        statement: Some(name("2027-01")),
+    });
+    let (statement, more) = (statement(), 1);
+    let statement = ArchiveEntry::Statement { statement, more };
+    let lines = ArchiveEntry::Lines(vec![Line::Correction(correction())]);
+    let closed = ClosedPeriods {
+        statement: 2,
+        recent: vec![period()],
+    };
+    let (plan, limit) = (name("p"), name("q"));
+    let quota = QuotaUse {
+        plan,
+        limit,
+        beyond,
+    };
+    let unassigned_key = UnassignedKey {
+        customer: name("c"),
+        license: Some(name("l")),
+        meter: name("m"),
+        end: LedgerTime(2000),
+        limit: name("q"),
+    };
+    let unassigned = Unassigned {
+        window: Window::Day,
+        start: LedgerTime(1000),
+        since: LedgerTime(1500),
+        beyond,
+    };
+    vec![
+        (K::Head, R::Head(head)),
+        (K::Archive(1), R::Archive(Box::new(usage))),
+        (K::Archive(2), R::Archive(Box::new(statement))),
+        (K::Archive(3), R::Archive(Box::new(lines))),
+        (K::Day(20_000), R::Day(1)),
+        (K::Closed(name("l")), R::Closed(closed)),
+        (K::Open(open.clone()), R::Open(period())),
+        (K::Total(total.clone()), R::Total(10)),
+        (K::Beyond(total), R::Beyond(vec![quota])),
+        (K::Unassigned(unassigned_key), R::Unassigned(unassigned)),
+        (K::Unsealed(unsealed_key()), R::Unsealed(10)),
+        (K::Correction((open, 9)), R::Correction(correction())),
+    ]
+}
+
+#[test]
+fn the_changes_of_billing_keep_their_bytes() {
+    let changes = [
+        BillingChange::Seal,
+        BillingChange::Close {
+            license: name("l"),
+            period: name("2027-01"),
+        },
+        BillingChange::Correct {
+            license: name("l"),
+            period: name("2027-01"),
+            meter: name("m"),
+            part: Part::Overage,
+            units: -5,
+        },
+        BillingChange::Settings {
+            grace_ms: Some(60_000),
+            retention_days: Some(90),
+        },
+    ];
+    let lines = changes.map(|change| bytes(&Change::from(change)));
+    expect![[""]].assert_eq(&lines.join("\n"));
+}
+
+#[test]
+fn the_records_of_billing_keep_their_bytes_and_their_keys_keep_their_hashes() {
+    let line = |(key, record): (BillingKey, BillingRecord)| {
+        let hash = hash64(&key);
+        let (key, record) = (RecordKey::from(key), Record::from(record));
+        format!("{} {hash:016x} {}", bytes(&key), bytes(&record))
+    };
+    let lines: Vec<_> = records().into_iter().map(line).collect();
+    expect![[""]].assert_eq(&lines.join("\n"));
+}
+
+#[test]
+fn a_statement_keeps_its_hash_and_a_usage_record_its_id() {
+    let hash = hex::encode(&statement().hash());
+    expect![[""]].assert_eq(&format!("{hash}\n{}", unsealed_key().record_id()));
+}
