@@ -8,3 +8,4 @@
 
 mod access;
 mod dated_reports;
+mod statements;

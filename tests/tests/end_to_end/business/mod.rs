@@ -4,3 +4,4 @@ mod access;
 mod console;
 mod deploy;
 mod edges;
+mod statements;

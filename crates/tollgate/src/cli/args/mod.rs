@@ -25,7 +25,9 @@ pub use duration::Overlap;
 pub use explain::Explain;
 pub use ledger::{Accounts, Audit, Usage, WriteOff};
 pub use seat::{Seat, SeatChange};
-pub use statement::{BillingSettings, RecordFormat, Statement, StatementCommand, UsageCommand, UsageExport};
+pub use statement::{
+    BillingSettings, RecordFormat, Statement, StatementCommand, UsageCommand, UsageExport,
+};
 pub use traffic::{Backtest, Replay, Speed};
 
 use crate::cli::output::Format;

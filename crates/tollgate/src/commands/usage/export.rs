@@ -39,7 +39,9 @@ pub(super) async fn run(format: Format, args: &UsageExport) -> Result<(), Failur
     if exported.records == 0 {
         warn_if_unknown(&client, "customer", args.customer.as_deref()).await;
         warn_if_unknown(&client, "license", args.license.as_deref()).await;
-        warn("no records match. The usage of the present hour has none until `tollgate usage seal`");
+        warn(
+            "no records match. The usage of the present hour has none until `tollgate usage seal`",
+        );
     }
     let Some(path) = &args.file else {
         return Ok(());

@@ -111,11 +111,15 @@ impl Comparison {
             return;
         };
         // The totals cover a statement that was still open at their moment.
-        let Some(closing) = (statement.closed.as_ref()).filter(|it| it.number <= sums.newest) else {
+        let Some(closing) = (statement.closed.as_ref()).filter(|it| it.number <= sums.newest)
+        else {
             return;
         };
         self.report.closed_statements += 1;
-        let audited = (format!("statement/{license}/{period}"), closing.hash.clone());
+        let audited = (
+            format!("statement/{license}/{period}"),
+            closing.hash.clone(),
+        );
         self.hashes.insert(closing.audit_entry, audited);
         let late: Vec<_> = (statement.adjustments.iter())
             .filter(|it| it.kind == AdjustmentKind::LateUsage)
@@ -203,7 +207,8 @@ async fn compare(client: &AdminClient, license: Option<&str>) -> Result<Report, 
     let mut comparison = Comparison::default();
     let mut after = None;
     loop {
-        let found: LicenseTotalsPage = page(client, &path("usage/totals"), after.as_deref()).await?;
+        let found: LicenseTotalsPage =
+            page(client, &path("usage/totals"), after.as_deref()).await?;
         comparison.records_from_ms = found.records_from_ms;
         for totals in found.totals {
             comparison.add_totals(totals);
