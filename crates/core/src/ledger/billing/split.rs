@@ -17,12 +17,11 @@ use crate::ledger::Ledger;
 use crate::ledger::accounts::Row;
 use crate::model::account::{AccountId, Environment, Name, Window};
 use crate::model::catalog::{License, Overage};
+use crate::protocol::report_date::QUARTER_MS;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Reports date their usage to a quarter of an hour, so windows are rounded outwards to that.
-const QUARTER_MS: u64 = 15 * 60_000;
 /// The most quotas, over all plans of a period, that one total keeps apart. It keeps the record
 /// small, and is twice the number of limits that a plan can have.
 const QUOTAS_PER_TOTAL_MAX: usize = 128;
@@ -195,6 +194,7 @@ impl Ledger {
         else {
             return;
         };
+        // Reports date their usage to a quarter of an hour, so the window is rounded outwards.
         let end = row.ends_at.0.checked_next_multiple_of(QUARTER_MS);
         let key = UnassignedKey {
             customer: customer.id.clone(),
