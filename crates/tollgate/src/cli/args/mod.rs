@@ -129,7 +129,6 @@ pub enum Command {
     /// The commands that prepare a deployment.
     #[command(flatten)]
     Deploy(Deploy),
-    /// Show metered usage.
     /// Show metered usage, export it, or reconcile it with the statements.
     Usage(Usage),
     /// Show, close or correct the statement of a license for a billing period.
