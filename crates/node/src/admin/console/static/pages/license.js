@@ -19,6 +19,8 @@ import { dailyUsage, quotaUsage } from './usage.js';
 
 /** The most licenses of a customer whose usage is added up for the chart of a shared quota. */
 const SHARERS_MAX = 10;
+/** The cluster version from which statements are kept. */
+const STATEMENTS_VERSION = 3;
 
 /** @type {Record<string, Tone>} */
 const STATUSES = { active: 'good', trialing: 'info', past_due: 'warn', suspended: 'bad', cancelled: 'neutral' };
@@ -35,11 +37,12 @@ export function licensePage(refresh, id) {
   let chosen = '';
   return async () => {
     /** @type {[License, Plan[], Status]} */
-    const [license, plans, { ledger_time_ms: ledgerTime }] = await Promise.all([get(path`/licenses/${id}`), readPlans(), get('/status')]);
+    const [license, plans, { ledger_time_ms: ledgerTime, cluster_version: version }] =
+      await Promise.all([get(path`/licenses/${id}`), readPlans(), get('/status')]);
     const [customer, keys, statements] = await Promise.all([
       /** @type {Promise<Customer>} */ (get(path`/customers/${license.customer}`)),
       keyPager.load('/keys', 'keys', { license: license.id }),
-      statementPager.load('/statements', 'statements', { license: license.id }),
+      version >= STATEMENTS_VERSION && statementPager.load('/statements', 'statements', { license: license.id }),
     ]);
     const plan = planOf(license, plans, ledgerTime);
     const quotas = await readQuotas(customer, license, plan, ledgerTime);
@@ -68,7 +71,7 @@ export function licensePage(refresh, id) {
         ],
       }),
       h('div.stack', {}, usage),
-      statementsCard(statements),
+      statements && statementsCard(statements),
       card({ title: 'Keys' }, keyTable(keys.rows, refresh, { showsLicense: false }), keys.buttons),
       card({ title: 'Limits', about: overrides && 'With the overrides of this license' }, limitTable(plan)),
     ];
