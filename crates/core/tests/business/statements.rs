@@ -17,6 +17,7 @@ use tollgate_core::ledger::billing::split::MeterUsage;
 use tollgate_core::ledger::billing::statement::{CLOSED_PER_TICK_MAX, Line, Statement};
 use tollgate_core::ledger::billing::stored::{BillingKey, BillingRecord};
 use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::protocol::access::{AccessChange, AccessReply, AdminRole, ResourceKind};
 use tollgate_core::protocol::billing::{BillingChange, Part};
 use tollgate_core::protocol::report_date::ReportDate;
 use tollgate_core::tagged::Tagged;
@@ -121,8 +122,12 @@ impl Book {
     }
 
     fn admin(&mut self, change: impl Into<Change>) -> AdminReply {
+        self.admin_as("ops", change)
+    }
+
+    fn admin_as(&mut self, principal: &str, change: impl Into<Change>) -> AdminReply {
         let command = AdminCommand {
-            principal: name("ops"),
+            principal: name(principal),
             idempotency_key: None,
             base_revision: None,
             reason: "r".repeat(512).into(),
@@ -403,6 +408,31 @@ fn after_an_early_close_usage_becomes_an_adjustment() {
     assert_eq!(closed, ["10+0+0+2", "late 2027-01 0+0+0+3"]);
     let [first, second] = book.records().try_into().unwrap();
     assert_ne!(first.id, second.id);
+}
+
+#[test]
+fn a_close_and_a_correction_can_need_approval() {
+    let mut book = Book::new(&monthly(10));
+    book.change(AccessChange::SetPolicy([ResourceKind::Billing].into()));
+    for change in [correct("2027-01", -1), close("a", "2027-01")] {
+        let AdminReply::Access(reply) = book.admin(change) else {
+            panic!("the change did not wait for approval");
+        };
+        let AccessReply::Pending { request, .. } = reply.0 else {
+            panic!("{reply:?}");
+        };
+        assert!(book.closed().is_empty());
+        book.used("a-live", 6);
+        let caller_role = AdminRole::Billing;
+        book.admin_as(
+            "bob",
+            AccessChange::Approve {
+                request,
+                caller_role,
+            },
+        );
+    }
+    assert_eq!(shown(&book.closed()[0]), "10+0+0+2, correction 2027-01 -1");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::audit;
 use crate::base::hex;
 use crate::ledger::Ledger;
+use crate::ledger::billing::periods::BillingPeriod;
 use crate::ledger::billing::statement::{CORRECTIONS_PER_STATEMENT_MAX, Correction, Statement};
 use crate::ledger::billing::{GRACE_MS, RETENTION_DAYS, Settings};
 use crate::model::account::Name;
@@ -16,18 +17,99 @@ use std::sync::Arc;
 /// Who makes a change, and why.
 type Author<'a> = (&'a Name, &'a Arc<str>);
 
-/// Whether a change had an effect, or the reply that rejects it.
-type Outcome = Result<bool, AdminReply>;
+/// The resource that a change concerns, with its value before and after.
+pub(super) type Described = (String, Option<Value>, Value);
+
+/// A change that is valid and would have an effect.
+enum Checked<'a> {
+    Seal,
+    Close(&'a Name, BillingPeriod),
+    /// The period is the one whose statement bills the correction.
+    Correct(&'a Name, BillingPeriod, Correction),
+    Settings(Settings),
+}
 
 pub(super) fn apply(
     ledger: &mut Ledger,
     command: &AdminCommand,
     change: &BillingChange,
 ) -> AdminReply {
-    let author = (&command.principal, &command.reason);
-    let outcome = match change {
-        BillingChange::Seal => Ok(seal(ledger, author)),
-        BillingChange::Close { license, period } => close(ledger, author, license, period),
+    let checked = match check(ledger, command, change) {
+        Ok(checked) => checked,
+        Err(reply) => return reply,
+    };
+    let (author, described) = (
+        (&command.principal, &command.reason),
+        checked.describe(ledger),
+    );
+    match checked {
+        Checked::Seal => {
+            ledger.audit_billing(author, described);
+            ledger.seal_now();
+        }
+        Checked::Close(license, period) => {
+            let name = period.name.clone();
+            ledger.close_period(license, period, author);
+            ledger.seal_statement(license, &name);
+        }
+        Checked::Correct(license, period, correction) => {
+            ledger.audit_billing(author, described);
+            ledger.add_correction(license, &period, correction);
+        }
+        Checked::Settings(settings) => {
+            ledger.audit_billing(author, described);
+            ledger.billing.update_head(|head| head.settings = settings);
+        }
+    }
+    AdminReply::Done {
+        revision: ledger.catalog.revision(),
+        changed: 1,
+    }
+}
+
+/// What a change would do, for the person who approves it. Further usage does not alter this.
+pub(super) fn preview(
+    ledger: &Ledger,
+    command: &AdminCommand,
+    change: &BillingChange,
+) -> Result<Described, AdminReply> {
+    Ok(check(ledger, command, change)?.describe(ledger))
+}
+
+impl Checked<'_> {
+    fn describe(&self, ledger: &Ledger) -> Described {
+        let status = |status| json!({ "status": status });
+        match self {
+            Self::Seal => ("billing/seal".to_owned(), None, status("sealed")),
+            Self::Close(license, period) => {
+                let resource = format!("statement/{license}/{}", period.name);
+                (resource, Some(status("draft")), status("closed"))
+            }
+            Self::Correct(license, period, new) => {
+                let after = json!({
+                    "meter": new.meter, "part": new.part, "units": new.units,
+                    "statement": period.name,
+                });
+                (format!("adjustment/{license}/{}", new.period), None, after)
+            }
+            Self::Settings(settings) => {
+                let before = Some(json!(ledger.billing_settings()));
+                ("billing/settings".to_owned(), before, json!(settings))
+            }
+        }
+    }
+}
+
+/// Validates a change. The error is the reply to a change that is invalid or has no effect.
+fn check<'a>(
+    ledger: &Ledger,
+    command: &AdminCommand,
+    change: &'a BillingChange,
+) -> Result<Checked<'a>, AdminReply> {
+    match change {
+        BillingChange::Seal if ledger.has_unsealed_usage() => Ok(Checked::Seal),
+        BillingChange::Seal => Err(unchanged(ledger)),
+        BillingChange::Close { license, period } => check_close(ledger, license, period),
         BillingChange::Correct {
             license,
             period,
@@ -44,7 +126,7 @@ pub(super) fn apply(
                 by: command.principal.clone(),
                 time: ledger.time(),
             };
-            correct(ledger, author, license, correction)
+            check_correction(ledger, license, correction)
         }
         BillingChange::Settings {
             grace_ms,
@@ -55,18 +137,17 @@ pub(super) fn apply(
                 grace_ms: grace_ms.unwrap_or(before.grace_ms),
                 retention_days: retention_days.unwrap_or(before.retention_days),
             };
-            set(ledger, author, settings)
+            if settings == before {
+                return Err(unchanged(ledger));
+            }
+            check_settings(settings)
         }
-    };
-    let revision = ledger.catalog.revision();
-    match outcome {
-        Ok(true) => AdminReply::Done {
-            revision,
-            changed: 1,
-        },
-        Ok(false) => AdminReply::Unchanged { revision },
-        Err(reply) => reply,
     }
+}
+
+fn unchanged(ledger: &Ledger) -> AdminReply {
+    let revision = ledger.catalog.revision();
+    AdminReply::Unchanged { revision }
 }
 
 fn invalid(problem: Problem) -> AdminReply {
@@ -85,21 +166,14 @@ fn is_closed(ledger: &Ledger, license: &Name, period: &Name) -> bool {
     last.is_some_and(|last| month(period).is_some() && month(period) <= month(&last.name))
 }
 
-fn seal(ledger: &mut Ledger, author: Author<'_>) -> bool {
-    let shown = |ledger: &Ledger| json!({ "newest": ledger.archive_newest() });
-    let before = shown(ledger);
-    let has_sealed = ledger.seal_now();
-    if has_sealed {
-        let values = (Some(before), shown(ledger));
-        ledger.audit_billing(author, "billing/archive".to_owned(), values);
-    }
-    has_sealed
-}
-
-fn close(ledger: &mut Ledger, author: Author<'_>, license: &Name, name: &Name) -> Outcome {
+fn check_close<'a>(
+    ledger: &Ledger,
+    license: &'a Name,
+    name: &Name,
+) -> Result<Checked<'a>, AdminReply> {
     let Some(period) = ledger.unclosed_period(license, name) else {
         if is_closed(ledger, license, name) {
-            return Ok(false);
+            return Err(unchanged(ledger));
         }
         return Err(no_period(license, name));
     };
@@ -109,12 +183,14 @@ fn close(ledger: &mut Ledger, author: Author<'_>, license: &Name, name: &Name) -
         let help = "periods close in order: close that one first";
         return Err(invalid(Problem::new("period", name, expected, help)));
     }
-    ledger.close_period(license, period, author);
-    ledger.seal_statement(license, name);
-    Ok(true)
+    Ok(Checked::Close(license, period))
 }
 
-fn correct(ledger: &mut Ledger, author: Author<'_>, license: &Name, new: Correction) -> Outcome {
+fn check_correction<'a>(
+    ledger: &Ledger,
+    license: &'a Name,
+    new: Correction,
+) -> Result<Checked<'a>, AdminReply> {
     let billing = match ledger.unclosed_period(license, &new.period) {
         None if is_closed(ledger, license, &new.period) => ledger.period_of_adjustments(license),
         unclosed => unclosed,
@@ -136,16 +212,10 @@ fn correct(ledger: &mut Ledger, author: Author<'_>, license: &Name, new: Correct
             format!("make this one after period {} is closed", billing.name),
         )));
     }
-    let resource = format!("adjustment/{license}/{}", new.period);
-    let after = json!({
-        "meter": new.meter, "part": new.part, "units": new.units, "statement": billing.name,
-    });
-    ledger.audit_billing(author, resource, (None, after));
-    ledger.add_correction(license, &billing, new);
-    Ok(true)
+    Ok(Checked::Correct(license, billing, new))
 }
 
-fn set(ledger: &mut Ledger, author: Author<'_>, settings: Settings) -> Outcome {
+fn check_settings(settings: Settings) -> Result<Checked<'static>, AdminReply> {
     let (grace_help, retention_help) = (
         "choose a time from one minute to 30 days",
         "choose a time from 90 days to 100 years",
@@ -160,13 +230,7 @@ fn set(ledger: &mut Ledger, author: Author<'_>, settings: Settings) -> Outcome {
             return Err(invalid(Problem::new(field, found, expected, help)));
         }
     }
-    let before = ledger.billing_settings();
-    if before != settings {
-        ledger.billing.update_head(|head| head.settings = settings);
-        let values = (Some(json!(before)), json!(settings));
-        ledger.audit_billing(author, "billing/settings".to_owned(), values);
-    }
-    Ok(before != settings)
+    Ok(Checked::Settings(settings))
 }
 
 impl Ledger {
@@ -177,14 +241,13 @@ impl Ledger {
         let after = json!({
             "hash": hex::encode(&statement.hash()), "start_ms": period.start, "end_ms": period.end,
         });
-        self.audit_billing(author, resource, (None, after));
+        self.audit_billing(author, (resource, None, after));
     }
 
     fn audit_billing(
         &mut self,
         (principal, reason): Author<'_>,
-        resource: String,
-        (before, after): (Option<Value>, Value),
+        (resource, before, after): Described,
     ) {
         let action = match before {
             Some(_) => Action::Update,

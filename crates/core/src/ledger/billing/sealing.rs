@@ -156,14 +156,15 @@ impl Ledger {
         first.is_some_and(|(key, _)| key.round < self.round())
     }
 
-    /// Ends the present round and begins to seal it. Returns false if there was nothing to seal.
-    pub(in crate::ledger) fn seal_now(&mut self) -> bool {
-        if self.billing.unsealed.is_empty() {
-            return false;
-        }
+    /// True if any usage is in no record yet.
+    pub(in crate::ledger) fn has_unsealed_usage(&self) -> bool {
+        !self.billing.unsealed.is_empty()
+    }
+
+    /// Ends the present round and begins to seal it.
+    pub(in crate::ledger) fn seal_now(&mut self) {
         (self.billing).update_head(|head| head.seals = head.seals.saturating_add(1));
         self.seal_due_usage();
-        true
     }
 
     pub(super) fn seal_due_usage(&mut self) {

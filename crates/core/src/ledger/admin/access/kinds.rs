@@ -5,6 +5,7 @@
 
 use crate::protocol::access::{AccessChange, ResourceKind as Kind, ResourceKinds};
 use crate::protocol::admin::{Change, Item};
+use crate::protocol::billing::BillingChange;
 use crate::protocol::credentials::{CredentialItem, KeyChange};
 use crate::protocol::item::ItemView;
 
@@ -26,6 +27,11 @@ pub(super) fn of_change(change: &Change) -> ResourceKinds {
         Change::SetLicenseStatus { .. } => Some(Kind::Licenses),
         Change::AssignSeat(_) | Change::ReleaseSeat(_) => Some(Kind::Seats),
         Change::AddCredit(_) => Some(Kind::Credits),
+        Change::Billing(change) => match change.0 {
+            // Sealing only does early what would happen within the hour.
+            BillingChange::Seal => None,
+            _ => Some(Kind::Billing),
+        },
         Change::WriteOff { .. } => Some(Kind::WriteOffs),
         // These depend on the state of the nodes at the moment, which a request cannot pin.
         Change::AddNode { .. }

@@ -9,7 +9,7 @@ use super::{tokens, unchanged};
 use crate::base::hex;
 use crate::base::time::LedgerTime;
 use crate::ledger::Ledger;
-use crate::ledger::admin::{audit, beyond_out, execute};
+use crate::ledger::admin::{audit, beyond_out, billing, execute};
 use crate::model::account::{Environment, Name};
 use crate::model::calendar::StatedCalendar;
 use crate::protocol::access::AccessChange;
@@ -50,6 +50,10 @@ pub(super) fn preview(ledger: &Ledger, command: &AdminCommand, time: LedgerTime)
                 entry.resource = format!("credit/{}", credit.license).into();
             }
             Ok(diff)
+        }
+        Change::Billing(change) => {
+            let (resource, before, after) = billing::preview(ledger, command, change)?;
+            Ok(vec![entry(resource, before, Some(after))])
         }
         Change::AssignSeat(id) => assign_seat(ledger, id),
         Change::ReleaseSeat(id) => match ledger.seat(id) {
