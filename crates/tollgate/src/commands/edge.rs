@@ -2,7 +2,7 @@
 
 use crate::cli::args::Config;
 use crate::cli::output::Failure;
-use crate::cli::settings::{EDGE_PREFIX, Environment, parse_toml};
+use crate::cli::settings::{EDGE_PREFIX, Environment, invalid, parse_toml};
 use serde::Deserialize;
 use std::path::Path;
 use std::time::Duration;
@@ -113,9 +113,7 @@ pub(super) async fn serve(
 /// # Errors
 /// [`Failure`] naming the file and what is wrong in it.
 pub fn load(path: &Path) -> Result<EdgeFile, Failure> {
-    let wrong = |e: &dyn std::fmt::Display| {
-        Failure::usage(format!("the configuration {}: {e}", path.display()))
-    };
+    let wrong = |e: &dyn std::fmt::Display| invalid(path, e);
     let text = std::fs::read_to_string(path).map_err(|e| wrong(&e))?;
     let environment = Environment::read(EDGE_PREFIX).map_err(Failure::usage)?;
     let base = environment.base_directory(path).map_err(Failure::usage)?;

@@ -2,10 +2,10 @@
 
 use crate::cli::args::Server;
 use crate::cli::output::{Exit, Failure};
-use crate::cli::settings::{Environment, NODE_PREFIX};
+use crate::cli::settings::{Environment, NODE_PREFIX, invalid};
 use std::path::Path;
 use tollgate_core::version::CLUSTER_VERSION;
-use tollgate_node::config::ServerConfig;
+use tollgate_node::config::{ConfigError, ServerConfig};
 use tollgate_node::fatal::EXIT_REMOVED;
 use tollgate_node::server::{EXIT_CONFIG, ServerError};
 use tollgate_node::storage::EXIT_STORAGE;
@@ -38,7 +38,11 @@ pub(crate) async fn run_up_to_version(args: &Server, version: u32) -> Result<(),
 pub(super) fn load(path: &Path) -> Result<ServerConfig, Failure> {
     let environment = Environment::read(NODE_PREFIX).map_err(Failure::usage)?;
     let base = environment.base_directory(path).map_err(Failure::usage)?;
-    ServerConfig::load_with(path, base, |text| environment.parse(text)).map_err(Failure::usage)
+    ServerConfig::load_with(path, base, |text| environment.parse(text)).map_err(|error| match error
+    {
+        ConfigError::Toml { reason, .. } => invalid(path, &reason),
+        other => Failure::usage(other),
+    })
 }
 
 /// Converts a node's error into a failure with the matching exit code.

@@ -196,6 +196,8 @@ fn a_node_can_be_configured_without_a_file() {
     assert_eq!(report["environment"].as_array().unwrap().len(), 13);
     assert!(report["certificate_days_left"].as_u64() > Some(360));
     assert!(!dir.join("data").exists());
+    let expected = "the configuration in the environment: missing field `node`";
+    tollgate(&dir, "config check", &variables[..1]).fails(Exit::Usage, &[expected]);
 }
 
 #[test]

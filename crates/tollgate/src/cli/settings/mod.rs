@@ -6,6 +6,7 @@
 
 mod tree;
 
+use super::output::Failure;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
@@ -134,6 +135,15 @@ impl Environment {
             format!("`{place}` (from {}): {reason}", involved.join(", "))
         }
     }
+}
+
+/// The error for a configuration that is wrong, which says where the configuration came from.
+pub(crate) fn invalid(file: &Path, reason: &dyn std::fmt::Display) -> Failure {
+    Failure::usage(if file == Path::new(NO_FILE) {
+        format!("the configuration in the environment: {reason}")
+    } else {
+        format!("the configuration {}: {reason}", file.display())
+    })
 }
 
 /// Splits the part of a variable's name that follows the prefix.

@@ -2,7 +2,7 @@
 
 use crate::cli::args::{ConfigCheck, ProcessKind};
 use crate::cli::output::{Failure, Format, show};
-use crate::cli::settings::{EDGE_PREFIX, Environment, NO_FILE, NODE_PREFIX, parse_toml};
+use crate::cli::settings::{EDGE_PREFIX, Environment, NO_FILE, NODE_PREFIX, invalid, parse_toml};
 use crate::commands::{edge, server};
 use serde::Serialize;
 use std::io::Read;
@@ -69,9 +69,7 @@ fn variable_names(kind: ProcessKind) -> Result<Vec<String>, Failure> {
 
 /// Decides by the file's required settings, or by the variables if the file has none of them.
 fn infer_kind(path: &Path) -> Result<ProcessKind, Failure> {
-    let wrong = |why: &dyn std::fmt::Display| {
-        Failure::usage(format!("the configuration {}: {why}", path.display()))
-    };
+    let wrong = |why: &dyn std::fmt::Display| invalid(path, why);
     let mut text = String::new();
     std::fs::File::open(path)
         .and_then(|file| file.take(CONFIG_BYTES_MAX + 1).read_to_string(&mut text))
