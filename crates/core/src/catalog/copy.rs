@@ -2,6 +2,7 @@
 
 use super::Catalog;
 use crate::model::account::Name;
+use crate::model::labels::LabelOwner;
 use crate::protocol::admin::Item;
 use crate::protocol::credentials::CredentialItem;
 use crate::protocol::item::ItemView;
@@ -44,7 +45,7 @@ impl Catalog {
                 self.copy_key(key.id, into);
             }
             ItemView::Credential(item) => self.copy_credential(item, into),
-            ItemView::Meter(_) => {}
+            ItemView::Meter(_) | ItemView::Resource(_) => {}
         }
     }
 
@@ -79,6 +80,7 @@ impl Catalog {
             into.put_key(known.clone());
             into.put_key_terms(id, self.key_terms(id.as_str()).clone());
             into.put_key_details(id, self.key_details(id.as_str()).clone());
+            into.put_labels(LabelOwner::Key(id.clone()), self.key_labels(id).clone());
         }
     }
 
@@ -107,6 +109,10 @@ impl Catalog {
     fn copy_customer(&self, id: &Name, into: &mut Self) {
         if let Some(customer) = self.customers.get(id) {
             into.put_customer(customer.clone());
+            into.put_labels(
+                LabelOwner::Customer(id.clone()),
+                self.customer_labels(id).clone(),
+            );
             into.index.copy_customer(&self.index, id);
             for plan in self.index.plans_of(id.as_str()) {
                 self.copy_plan(plan, into);

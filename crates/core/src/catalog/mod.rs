@@ -30,6 +30,7 @@ mod key_import;
 mod licensing;
 mod overage;
 pub mod records;
+mod resources;
 pub mod staging;
 mod standing;
 pub mod switch;
@@ -54,11 +55,13 @@ pub use crate::model::problem::{PROBLEMS_MAX, Problem};
 
 use crate::base::ids::{Incarnation, Revision, Units};
 use crate::base::table::Table;
+use crate::base::tagged::Tagged;
 use crate::base::time::LedgerTime;
 use crate::catalog::idempotency::Replies;
 use crate::catalog::staging::Staging;
 use crate::model::account::{AccountId, AccountParts, Name, Subject, Window};
 use crate::model::calendar::{Calendar, Changed, Span, StatedCalendar};
+use crate::model::labels::{LabelOwner, Labels};
 use crate::model::share;
 use crate::planted::planted;
 use crate::protocol::command::UsageLine;
@@ -83,6 +86,7 @@ pub struct Catalog {
     keys: Table<Name, Key>,
     licensing: Licensing,
     credentials: Credentials,
+    labels: Table<LabelOwner, Tagged<Labels>>,
     pub(crate) staging: Staging,
     pub(crate) replies: Replies,
     index: Index,
@@ -118,6 +122,7 @@ impl Catalog {
             keys: Table::new(records::KIND_KEY),
             licensing: Licensing::new(),
             credentials: Credentials::new(),
+            labels: Table::new(records::KIND_LABELS),
             staging: Staging::new(records::KIND_STAGED),
             replies: Replies::new(records::KIND_REPLY),
             index: Index::default(),

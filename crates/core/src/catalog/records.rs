@@ -14,6 +14,7 @@ use crate::model::account::Name;
 use crate::model::catalog::{Customer, Key, License, Plan};
 use crate::model::identity::IdentityProvider;
 use crate::model::key_details::KeyDetails;
+use crate::model::labels::{LabelOwner, Labels};
 use crate::model::routes::Route;
 use crate::model::terms::{KeyTerms, Meter, PlanTerms};
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,7 @@ pub(super) const KIND_ROUTE: u8 = KIND_CATALOG + 11;
 pub(super) const KIND_ROUTES_META: u8 = KIND_CATALOG + 12;
 pub(super) const KIND_IDENTITY_PROVIDER: u8 = KIND_CATALOG + 13;
 pub(super) const KIND_KEY_DETAILS: u8 = KIND_CATALOG + 14;
+pub(super) const KIND_LABELS: u8 = 130;
 
 /// What the catalog knows of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -75,6 +77,8 @@ pub enum CatalogKey {
     IdentityProvider(Name),
     /// The details of a key.
     KeyDetails(Name),
+    /// The name and metadata of a customer or key.
+    Labels(LabelOwner),
 }
 
 /// A record of the catalog.
@@ -110,6 +114,8 @@ pub enum CatalogRecord {
     IdentityProvider(Tagged<IdentityProvider>),
     /// See [`CatalogKey::KeyDetails`].
     KeyDetails(Tagged<KeyDetails>),
+    /// See [`CatalogKey::Labels`].
+    Labels(Tagged<Labels>),
 }
 
 impl Catalog {
@@ -125,6 +131,7 @@ impl Catalog {
             self.replies.digest(),
             self.licensing.digest(),
             self.credentials.digest(),
+            self.labels.digest(),
         ]
         .into_iter()
         .fold(0, u128::wrapping_add)
@@ -167,6 +174,7 @@ impl Catalog {
         keys.extend(self.replies.take_dirty().into_iter().map(CatalogKey::Reply));
         self.licensing.take_dirty(&mut keys);
         self.credentials.take_dirty(&mut keys);
+        keys.extend(self.labels.take_dirty().into_iter().map(CatalogKey::Labels));
         keys
     }
 
@@ -222,6 +230,7 @@ impl Catalog {
                 let found = self.credentials.details.get(id);
                 found.cloned().map(CatalogRecord::KeyDetails)
             }
+            CatalogKey::Labels(owner) => self.labels.get(owner).cloned().map(CatalogRecord::Labels),
         }
     }
 
@@ -262,6 +271,7 @@ impl Catalog {
             .chain(replies)
             .chain(self.licensing.records())
             .chain(self.credentials.records())
+            .chain(super::licensing::listed(&self.labels, K::Labels, R::Labels))
     }
 
     /// Takes one record in, in whatever order they come; `false` when it does not fit its key.
@@ -312,6 +322,9 @@ impl Catalog {
             }
             (CatalogKey::KeyDetails(id), CatalogRecord::KeyDetails(details)) => {
                 self.put_key_details(&id, details.0);
+            }
+            (CatalogKey::Labels(owner), CatalogRecord::Labels(labels)) => {
+                self.put_labels(owner, labels.0);
             }
             _ => return false,
         }

@@ -7,6 +7,7 @@ pub mod credential;
 mod external_id;
 pub mod identity;
 pub mod key_details;
+pub mod labels;
 pub mod principal;
 pub mod problem;
 pub mod public_key;

@@ -23,6 +23,7 @@ use crate::protocol::billing::BillingChange;
 use crate::protocol::credentials::KeyChange;
 use crate::protocol::credit::NewCredit;
 use crate::protocol::item::{RestrictedKey, TaggedItem, is_status_of_version_1};
+use crate::protocol::resources::Guard;
 use crate::protocol::seats::SeatId;
 use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_FIRST};
 use serde::{Deserialize, Serialize};
@@ -470,6 +471,10 @@ impl AdminCommand {
                 units,
                 census: _,
             } => ("write off", account, units).hash(&mut hasher),
+            change @ Change::Apply { items } => match Guard::of(items) {
+                Some(guard) => ("request", guard.request).hash(&mut hasher),
+                None => ("change", change).hash(&mut hasher),
+            },
             change => ("change", change).hash(&mut hasher),
         }
         hasher.take128()

@@ -14,7 +14,8 @@ use crate::model::routes::Route;
 use crate::model::terms::{ITEM_BYTES_MAX, KeyTerms, LicenseTerms, Meter, PlanTerms, REQUESTS};
 use crate::protocol::admin::Item;
 use crate::protocol::credentials::CredentialItem;
-use crate::protocol::version::CLUSTER_VERSION_2;
+use crate::protocol::resources::ResourceItem;
+use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
 use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 
@@ -74,6 +75,8 @@ pub enum TaggedItem {
     NoRoutes,
     /// An identity provider or a declared caller.
     Credential(CredentialItem),
+    /// Labels, or the guard of a change. It needs cluster version 3.
+    Resource(ResourceItem),
 }
 
 /// A generated key that has restrictions.
@@ -126,6 +129,8 @@ pub enum ItemView<'a> {
     NoRoutes,
     /// An identity provider or a declared caller.
     Credential(&'a CredentialItem),
+    /// Labels, or the guard of a change.
+    Resource(&'a ResourceItem),
 }
 
 /// A plan as an item states it.
@@ -188,6 +193,7 @@ impl ItemView<'_> {
             Self::Route(route) => format!("route[{}]", route.id),
             Self::NoRoutes => "route".to_owned(),
             Self::Credential(item) => item.field(),
+            Self::Resource(item) => item.field(),
         }
     }
 }
@@ -337,6 +343,9 @@ impl Item {
     /// [`PlanView::to_item`] gives such a plan the tagged encoding.
     #[must_use]
     pub fn cluster_version_needed(&self) -> Option<(u32, String)> {
+        if let ItemView::Resource(item) = self.view() {
+            return Some((CLUSTER_VERSION_3, item.field()));
+        }
         let is_readable = match self {
             Self::Plan { limits, .. } => limits.iter().all(is_readable_at_version_1),
             Self::License { status, .. } => status.is_none_or(is_status_of_version_1),
@@ -388,6 +397,7 @@ impl TaggedItem {
             Self::Route(route) => ItemView::Route(route),
             Self::NoRoutes => ItemView::NoRoutes,
             Self::Credential(item) => ItemView::Credential(item),
+            Self::Resource(item) => ItemView::Resource(item),
         }
     }
 }

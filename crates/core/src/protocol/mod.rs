@@ -16,6 +16,7 @@ pub mod item;
 pub mod losses;
 pub mod message;
 pub mod report_date;
+pub mod resources;
 pub mod seats;
 pub mod traffic;
 pub mod version;

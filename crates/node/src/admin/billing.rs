@@ -1,8 +1,8 @@
-//! Admin endpoints for prepaid credits and events, and the billing fields of an account.
+//! Admin endpoints for prepaid credits and events.
 
 use super::AdminState;
 use super::changes::{About, judged, name, read, submit};
-use super::listings::{SLICE_ROWS, answer, page, page_limit};
+use super::listings::{SLICE_ROWS, convert, page, page_limit};
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use axum::Json;
@@ -12,36 +12,26 @@ use axum::http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use tollgate_api::common::{ByCustomer, ByLicense, NumberedPaging};
+use tollgate_api::ledger::{self as api, AddCredit, CreditAdded, CreditPage, EventPage};
 use tollgate_core::account::{AccountId, Name};
 use tollgate_core::admin::AdminReply;
-use tollgate_core::catalog::Overage;
 use tollgate_core::credit::{Expiry, NewCredit};
-use tollgate_core::ids::{Revision, Units};
+use tollgate_core::ids::Revision;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::credits::Credit;
 use tollgate_core::ledger::events::Event;
-use tollgate_core::terms::UNCAPPED;
 
-/// The body of [`add_credit`].
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct AddCredit {
-    license: String,
-    meter: String,
-    units: Units,
-    #[serde(default)]
-    expires: Option<String>,
-    #[serde(default)]
-    reason: Option<String>,
-}
-
-/// `POST /credits` gives a license prepaid units.
+/// Give a license prepaid units
+#[utoipa::path(post, path = "/admin/v1/credits", tag = "credits",
+    request_body = AddCredit,
+    responses((status = 201, description = "The new credit.", body = CreditAdded)))]
 pub(super) async fn add_credit(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     body: Body,
-) -> Result<(StatusCode, Extension<Revision>, Json<Value>), Problem> {
+) -> Result<(StatusCode, Extension<Revision>, Json<CreditAdded>), Problem> {
     let request: AddCredit = read(body).await?;
     let about = About::new(&caller, &headers, request.reason)?;
     let expires = request.expires.as_deref().map(str::parse::<Expiry>);
@@ -58,10 +48,14 @@ pub(super) async fn add_credit(
             credit,
             expires,
         } => {
-            let body = json!({
-                "revision": revision.to_string(), "id": credit, "license": new.license,
-                "meter": new.meter, "units": new.units, "expires_at_ms": expires,
-            });
+            let body = CreditAdded {
+                revision: revision.to_string(),
+                id: credit,
+                license: new.license.to_string(),
+                meter: new.meter.to_string(),
+                units: new.units,
+                expires_at_ms: expires.map(|at| at.0),
+            };
             Ok((StatusCode::CREATED, Extension(revision), Json(body)))
         }
         reply => Err(judged(reply)
@@ -73,7 +67,7 @@ pub(super) async fn add_credit(
 /// The query of [`credits`].
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(super) struct CreditPage {
+pub(super) struct CreditQuery {
     after: u64,
     limit: Option<usize>,
     customer: Option<String>,
@@ -81,14 +75,18 @@ pub(super) struct CreditPage {
 }
 
 fn filter(field: &str, text: Option<&str>) -> Result<Option<Name>, Problem> {
-    text.map(|text| name(field, text)).transpose()
+    text.map(|text| super::changes::external_id(field, text))
+        .transpose()
 }
 
-/// `GET /credits` lists credits in the order in which they were added.
+/// List credits in the order in which they were added
+#[utoipa::path(get, path = "/admin/v1/credits", tag = "credits",
+    params(NumberedPaging, ByCustomer, ByLicense),
+    responses((status = 200, description = "One page.", body = CreditPage)))]
 pub(super) async fn credits(
     State(state): State<Arc<AdminState>>,
-    Query(query): Query<CreditPage>,
-) -> Result<Json<Value>, Problem> {
+    Query(query): Query<CreditQuery>,
+) -> Result<Json<CreditPage>, Problem> {
     let customer = filter("customer", query.customer.as_deref())?;
     let license = filter("license", query.license.as_deref())?;
     let read = |ledger: &Ledger, after: Option<&u64>| {
@@ -101,44 +99,50 @@ pub(super) async fn credits(
         credits.take(SLICE_ROWS).map(row).collect()
     };
     let rows = page(&state, page_limit(query.limit)?, Some(query.after), read).await;
-    Ok(answer("credits", rows))
+    let (credits, next) = rows;
+    let next = next.map(|id| id.to_string());
+    Ok(Json(CreditPage { credits, next }))
 }
 
-fn credit_row(ledger: &Ledger, id: u64, credit: &Credit) -> Value {
+fn credit_row(ledger: &Ledger, id: u64, credit: &Credit) -> api::Credit {
     let (catalog, time) = (ledger.catalog(), ledger.time());
     let license = catalog.license(credit.license.as_str());
     let quota = license.and_then(|license| catalog.credited_quota(license, &credit.meter));
-    json!({
-        "id": id,
-        "customer": credit.customer,
-        "license": credit.license,
-        "meter": credit.meter,
-        "extends": quota.map(|limit| &limit.name),
-        "units": credit.units,
-        "spent": credit.spent,
-        "held": credit.held,
-        "free": credit.free(time),
-        "added_at_ms": credit.added_at,
-        "expires_at_ms": credit.expires,
-        "expired": credit.is_expired(time),
-    })
+    api::Credit {
+        id,
+        customer: credit.customer.to_string(),
+        license: credit.license.to_string(),
+        meter: credit.meter.to_string(),
+        extends: quota.map(|limit| limit.name.to_string()),
+        units: credit.units,
+        spent: credit.spent,
+        held: credit.held,
+        free: credit.free(time),
+        added_at_ms: credit.added_at.0,
+        expires_at_ms: credit.expires.map(|at| at.0),
+        expired: credit.is_expired(time),
+    }
 }
 
 /// The query of [`events`].
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(super) struct EventPage {
+pub(super) struct EventQuery {
     after: u64,
     limit: Option<usize>,
     customer: Option<String>,
 }
 
-/// `GET /events?after=N` lists the events after number N. `oldest` tells a reader whether events
-/// were removed before it saw them.
+/// List events
+///
+/// `oldest` tells a reader whether events were removed before it saw them.
+#[utoipa::path(get, path = "/admin/v1/events", tag = "usage",
+    params(NumberedPaging, ByCustomer),
+    responses((status = 200, description = "One page.", body = EventPage)))]
 pub(super) async fn events(
     State(state): State<Arc<AdminState>>,
-    Query(query): Query<EventPage>,
-) -> Result<Json<Value>, Problem> {
+    Query(query): Query<EventQuery>,
+) -> Result<Json<EventPage>, Problem> {
     let customer = filter("customer", query.customer.as_deref())?;
     let read = |ledger: &Ledger, after: Option<&u64>| {
         let events = ledger.events_after(after.copied().unwrap_or(0));
@@ -150,11 +154,13 @@ pub(super) async fn events(
         events.take(SLICE_ROWS).map(row).collect()
     };
     let rows = page(&state, page_limit(query.limit)?, Some(query.after), read).await;
-    let mut body = answer("events", rows);
-    let ledger = state.ledger.read();
-    body.0["oldest"] = json!(ledger.events_after(0).next().map(|(number, _)| number));
-    body.0["newest"] = json!(ledger.newest_event());
-    Ok(body)
+    let ((events, next), ledger) = (rows, state.ledger.read());
+    Ok(Json(EventPage {
+        events: convert(&events)?,
+        next: next.map(|number| number.to_string()),
+        oldest: ledger.events_after(0).next().map(|(number, _)| number),
+        newest: ledger.newest_event(),
+    }))
 }
 
 fn event_row(number: u64, event: &Event) -> Value {
@@ -168,27 +174,4 @@ fn event_row(number: u64, event: &Event) -> Value {
         row["limit"] = json!(parts.limit);
     }
     row
-}
-
-/// Adds to an account's JSON how its usage divides into included units, credits and overage.
-pub(super) fn add_tally(ledger: &Ledger, account: &AccountId, shown: &mut Value) {
-    let row = ledger.account(account).copied().unwrap_or_default();
-    let tally = ledger.tally(account).cloned().unwrap_or_default();
-    let terms = ledger.catalog().quota_terms(account);
-    let remaining = ledger.supply(account).map(|supply| supply.before_overage);
-    let of_kind = |kind| tally.overage.get(&kind).copied().unwrap_or(0);
-    shown["remaining"] = json!(remaining.unwrap_or(0));
-    shown["overage_cap"] = json!(terms.map(|terms| terms.cap).filter(|cap| *cap != UNCAPPED));
-    let units = [
-        ("included", tally.included(&row)),
-        ("credits", tally.credits),
-        ("overage", tally.overage_total()),
-        ("billable", of_kind(Overage::Bill)),
-        ("grace", of_kind(Overage::Grace)),
-        ("throttled", of_kind(Overage::Throttle)),
-        ("shadow", tally.shadow),
-    ];
-    for (field, units) in units {
-        shown[field] = json!(units);
-    }
 }

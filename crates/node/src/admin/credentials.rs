@@ -1,8 +1,7 @@
 //! Admin endpoints that import, find, suspend and resume keys, and the creation of signing secrets.
 
-use super::changes::{
-    About, Changed, catch_up, change_key, find, judged, pepper, random, read, submit,
-};
+use super::changes::{About, Changed, catch_up, find, judged, pepper, random, read, submit};
+use super::keys::change_key;
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use super::{AdminState, version};
@@ -11,8 +10,9 @@ use axum::body::Body;
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
+use tollgate_api::catalog::{CreatedKey, FindKey, FoundKey, ImportKeys, KeyChanged, KeysImported};
+use tollgate_api::common::{DryRun, ReasonOnly};
 use tollgate_core::account::{Environment, Name};
 use tollgate_core::admin::{AdminReply, Change, PART_BYTES_MAX};
 use tollgate_core::catalog::{Catalog, PROBLEMS_MAX};
@@ -25,25 +25,35 @@ use tollgate_core::tagged::Tagged;
 use tollgate_core::terms::KeyTerms;
 use tollgate_core::{credential, hex};
 
-/// `POST /keys/{id}/suspend` makes edges refuse a key until it is resumed.
+/// Suspend a key
+///
+/// Edges refuse the key until it is resumed.
+#[utoipa::path(post, path = "/admin/v1/keys/{id}/suspend", tag = "keys",
+    params(("id" = String, Path, description = "The key's public id.")),
+    request_body = Option<ReasonOnly>,
+    responses((status = 200, description = "The result.", body = KeyChanged)))]
 pub(super) async fn suspend(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Changed, Problem> {
+) -> Result<Changed<KeyChanged>, Problem> {
     change_key(&state, (&caller, &headers), &id, body, set_suspended(true)).await
 }
 
-/// `POST /keys/{id}/resume` ends a suspension.
+/// Resume a suspended key
+#[utoipa::path(post, path = "/admin/v1/keys/{id}/resume", tag = "keys",
+    params(("id" = String, Path, description = "The key's public id.")),
+    request_body = Option<ReasonOnly>,
+    responses((status = 200, description = "The result.", body = KeyChanged)))]
 pub(super) async fn resume(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Changed, Problem> {
+) -> Result<Changed<KeyChanged>, Problem> {
     change_key(&state, (&caller, &headers), &id, body, set_suspended(false)).await
 }
 
@@ -51,37 +61,29 @@ fn set_suspended(suspended: bool) -> impl FnOnce(Name) -> Change {
     move |key| KeyChange::SetSuspended { key, suspended }.into()
 }
 
-/// Body of [`find_imported`].
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Find {
-    sha256: String,
-}
-
-/// `POST /keys/find` returns the public id of an imported key. It changes nothing, and is a `POST`
-/// only to keep the hash out of the URL.
+/// Find an imported key by its hash
+///
+/// This changes nothing, and is a `POST` only to keep the hash out of the URL.
+#[utoipa::path(post, path = "/admin/v1/keys/find", tag = "keys",
+    request_body = FindKey,
+    responses((status = 200, description = "The key.", body = FoundKey)))]
 pub(super) async fn find_imported(
     State(state): State<Arc<AdminState>>,
     body: Body,
-) -> Result<Json<Value>, Problem> {
-    let request: Find = read(body).await?;
+) -> Result<Json<FoundKey>, Problem> {
+    let request: FindKey = read(body).await?;
     let sha256 = hex::decode32(&request.sha256)
         .ok_or_else(|| problem::malformed("`sha256` must be 64 hexadecimal digits"))?;
     let mac = pepper(&state)?.mac(&sha256);
     let look = |catalog: &Catalog| catalog.imported_key(&mac).map(|key| key.id.clone());
     let what = "imported key with this hash";
     let key = find(&state.ledger, &*state.consensus, what, look).await?;
-    Ok(Json(json!({ "key": key })))
+    Ok(Json(FoundKey {
+        key: key.to_string(),
+    }))
 }
 
-/// Query of [`import`].
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(super) struct ImportQuery {
-    dry_run: bool,
-}
-
-/// Body of [`import`].
+/// An [`ImportKeys`] in the form that the catalog validates.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Import {
@@ -90,17 +92,21 @@ struct Import {
     reason: Option<String>,
 }
 
-/// `POST /keys/import` validates all keys of the request, and then stores those that are new.
+/// Import keys of another system
 ///
-/// That takes several log entries, so a failure may leave some of the keys imported. Repeating the
-/// request imports the rest.
+/// Validates all keys of the request, and then stores those that are new. A failure may leave some
+/// of them imported, and repeating the request imports the rest.
+#[utoipa::path(post, path = "/admin/v1/keys/import", tag = "keys",
+    params(DryRun),
+    request_body = ImportKeys,
+    responses((status = 200, description = "The result.", body = KeysImported)))]
 pub(super) async fn import(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
-    Query(query): Query<ImportQuery>,
+    Query(query): Query<DryRun>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Changed, Problem> {
+) -> Result<Changed<KeysImported>, Problem> {
     let request: Import = read(body).await?;
     let unneeded = query.dry_run.then(|| "a dry run".to_owned());
     let about = About::new(&caller, &headers, request.reason.or(unneeded))?;
@@ -137,10 +143,13 @@ pub(super) async fn import(
         }
         super::access::all_or_pending::<()>(pending)?;
     }
-    let body = json!({
-        "dry_run": query.dry_run, "revision": revision.to_string(), "imported": plan.new.len(),
-        "unchanged": keys.len() - plan.new.len(), "differing": plan.differing,
-    });
+    let body = KeysImported {
+        dry_run: query.dry_run,
+        revision: revision.to_string(),
+        imported: plan.new.len(),
+        unchanged: keys.len() - plan.new.len(),
+        differing: plan.differing,
+    };
     Ok((Extension(revision), Json(body)))
 }
 
@@ -198,7 +207,7 @@ pub(super) async fn create_shared_secret(
     about: &About,
     (customer, license, environment): (&Name, Name, Environment),
     (terms, lifetime_ms): (KeyTerms, Option<u64>),
-) -> Result<(StatusCode, Changed), Problem> {
+) -> Result<(StatusCode, Changed<CreatedKey>), Problem> {
     let id = credential::key_id(Slot::of(customer.as_str()), &random::<16>()?);
     let secret = format!(
         "{SHARED_SECRET_PREFIX}{id}{}",
@@ -220,10 +229,13 @@ pub(super) async fn create_shared_secret(
             // A retry gets the key of the first request. Its secret could be decrypted, but then
             // replaying a request would be a way to read it.
             let secret = (key == id).then_some(secret);
-            let body = json!({
-                "revision": revision.to_string(), "key": key, "keyid": key, "secret": secret,
-                "algorithm": SignatureAlgorithm::HmacSha256,
-            });
+            let body = CreatedKey::Signing {
+                revision: revision.to_string(),
+                key: key.to_string(),
+                keyid: key.to_string(),
+                secret,
+                algorithm: SignatureAlgorithm::HmacSha256.as_str().to_owned(),
+            };
             Ok((StatusCode::CREATED, (Extension(revision), Json(body))))
         }
         reply => Err(judged(reply)

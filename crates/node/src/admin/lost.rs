@@ -12,9 +12,8 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
+use tollgate_api::ledger::{LostWrittenOff, WriteOffLost};
 use tollgate_core::account::AccountId;
 use tollgate_core::admin::{AdminCommand, AdminReply, Census, Change};
 use tollgate_core::ids::Units;
@@ -25,24 +24,17 @@ const ACCOUNTS_MAX: usize = 256;
 /// How often the write-off of one account is tried. A report that is applied first defeats it.
 const ATTEMPTS: usize = 5;
 
-/// The body of [`write_off_lost`].
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Request {
-    #[serde(default)]
-    customer: Option<String>,
-    #[serde(default)]
-    reason: Option<String>,
-}
-
-/// `POST /write-offs/lost`
+/// Write off the units that crashes lost
+#[utoipa::path(post, path = "/admin/v1/write-offs/lost", tag = "usage",
+    request_body = WriteOffLost,
+    responses((status = 200, description = "The result.", body = LostWrittenOff)))]
 pub(super) async fn write_off_lost(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Problem> {
-    let request: Request = read(body).await?;
+) -> Result<Json<LostWrittenOff>, Problem> {
+    let request: WriteOffLost = read(body).await?;
     let about = About::new(&caller, &headers, request.reason)?;
     let customer = request.customer.as_deref();
     let customer = customer.map(|id| external_id("customer", id)).transpose()?;
@@ -60,12 +52,12 @@ pub(super) async fn write_off_lost(
     let freed = super::access::all_or_pending(futures::future::join_all(write_offs).await)?;
     let units = freed.iter().flatten().copied();
     let units = units.fold(0, Units::saturating_add);
-    Ok(Json(json!({
-        "accounts": freed.iter().flatten().filter(|units| **units > 0).count(),
-        "written_off": units,
-        "admitted_beyond_limit_at_most": units,
-        "accounts_remaining": later + freed.iter().filter(|units| units.is_none()).count(),
-    })))
+    Ok(Json(LostWrittenOff {
+        accounts: freed.iter().flatten().filter(|units| **units > 0).count(),
+        written_off: units,
+        admitted_beyond_limit_at_most: units,
+        accounts_remaining: later + freed.iter().filter(|units| units.is_none()).count(),
+    }))
 }
 
 /// Returns the units that were written off, or `None` if the account kept changing.

@@ -10,16 +10,22 @@
 //! certificate.
 
 mod access;
+mod accounts;
+mod apply;
+mod audit_log;
 mod billing;
 mod changes;
 mod connection;
 mod console;
 mod credentials;
+mod keys;
 mod listings;
 mod lost;
 mod metrics;
 mod nodes;
+mod openapi;
 mod problem;
+mod resources;
 mod roles;
 mod routes;
 mod seats;
@@ -27,6 +33,7 @@ mod statements;
 mod status;
 mod traffic;
 mod usage;
+mod usage_totals;
 mod version;
 mod write_off;
 

@@ -19,10 +19,10 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Path, State};
 use axum::http::HeaderMap;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
+use tollgate_api::cluster::{AddNode, NodeAdded, NodeDrained, NodeRemoved};
+use tollgate_api::common::ReasonOnly;
 use tollgate_core::admin::{AdminCommand, Change};
 use tollgate_core::ids::{NodeId, Slot};
 use tollgate_wire::address::{ADDRESS, is_address};
@@ -38,24 +38,20 @@ const DRAIN_DEADLINE: Duration = Duration::from_secs(6);
 /// How long a live node may take to hand over its slots. It loses the rest as it would in a crash.
 const HANDOVER_DEADLINE: Duration = Duration::from_millis(coordinator::RETIRE_MS);
 
-/// Body of [`add`].
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Add {
-    node: NodeId,
-    quic: String,
-    #[serde(default)]
-    reason: Option<String>,
-}
-
-/// `POST /nodes`
+/// Add a node
+///
+/// The request must go to the leader.
+#[utoipa::path(post, path = "/admin/v1/nodes", tag = "cluster",
+    request_body = AddNode,
+    responses((status = 200, description = "The result.", body = NodeAdded)))]
 pub(super) async fn add(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Problem> {
-    let Add { node, quic, reason } = read(body).await?;
+) -> Result<Json<NodeAdded>, Problem> {
+    let AddNode { node, quic, reason } = read(body).await?;
+    let node = NodeId(node);
     let about = About::new(&caller, &headers, reason)?;
     if node == NodeId(0) {
         return Err(problem::field("node", "0", "1 or more"));
@@ -84,26 +80,28 @@ pub(super) async fn add(
     let mut standing = state.consensus.standing();
     let voting = standing.wait_for(|standing| standing.voters.contains(&node));
     let votes = matches!(tokio::time::timeout(VOTE_DEADLINE, voting).await, Ok(Ok(_)));
-    Ok(Json(json!({ "node": node, "quic": quic, "votes": votes })))
+    Ok(Json(NodeAdded {
+        node: node.0,
+        quic,
+        votes,
+    }))
 }
 
-/// Body of what is done to a node that is there.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Why {
-    #[serde(default)]
-    pub(super) reason: Option<String>,
-}
-
-/// `POST /nodes/{id}/remove`: permanently.
+/// Remove a node permanently
+///
+/// The request must go to the leader.
+#[utoipa::path(post, path = "/admin/v1/nodes/{id}/remove", tag = "cluster",
+    params(("id" = u64, Path, description = "The node's id.")),
+    request_body = ReasonOnly,
+    responses((status = 200, description = "The result.", body = NodeRemoved)))]
 pub(super) async fn remove(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     Path(id): Path<u64>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Problem> {
-    let Why { reason } = read(body).await?;
+) -> Result<Json<NodeRemoved>, Problem> {
+    let ReasonOnly { reason } = read(body).await?;
     let about = About::new(&caller, &headers, reason)?;
     let node = NodeId(id);
     let command = about.command(Change::RemoveNode { node });
@@ -125,38 +123,56 @@ pub(super) async fn remove(
         removed.map_err(|error| failed(&state, error))?;
     }
     let left = members.voters.iter().filter(|voter| **voter != node);
-    let left: Vec<&NodeId> = left.collect();
-    Ok(Json(json!({ "node": node, "members": left })))
+    let members = left.map(|voter| voter.0).collect();
+    Ok(Json(NodeRemoved { node: id, members }))
 }
 
-/// `POST /nodes/{id}/drain` moves a node's slots to other nodes until it is resumed. The node still
-/// votes and answers requests.
+/// Drain a node
+///
+/// Moves the node's slots to other nodes until it is resumed. The node still votes and answers
+/// requests. The request must go to the leader.
+#[utoipa::path(post, path = "/admin/v1/nodes/{id}/drain", tag = "cluster",
+    params(("id" = u64, Path, description = "The node's id.")),
+    request_body = ReasonOnly,
+    responses((status = 200, description = "The result.", body = NodeDrained)))]
 pub(super) async fn drain(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     Path(id): Path<u64>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<NodeDrained>, Problem> {
     let node = NodeId(id);
     set_drained(&state, &caller, node, true, &headers, body).await?;
     let slots = slots_left(&state, node, DRAIN_DEADLINE).await;
-    Ok(Json(
-        json!({ "node": node, "drained": true, "slots": slots }),
-    ))
+    Ok(Json(NodeDrained {
+        node: id,
+        drained: true,
+        slots: Some(slots),
+    }))
 }
 
-/// `POST /nodes/{id}/resume`: a drained node gets its part of the slots again.
+/// Resume a drained node
+///
+/// The request must go to the leader.
+#[utoipa::path(post, path = "/admin/v1/nodes/{id}/resume", tag = "cluster",
+    params(("id" = u64, Path, description = "The node's id.")),
+    request_body = ReasonOnly,
+    responses((status = 200, description = "The result.", body = NodeDrained)))]
 pub(super) async fn resume(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     Path(id): Path<u64>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<NodeDrained>, Problem> {
     let node = NodeId(id);
     set_drained(&state, &caller, node, false, &headers, body).await?;
-    Ok(Json(json!({ "node": node, "drained": false })))
+    Ok(Json(NodeDrained {
+        node: id,
+        drained: false,
+        slots: None,
+    }))
 }
 
 async fn set_drained(
@@ -167,7 +183,7 @@ async fn set_drained(
     headers: &HeaderMap,
     body: Body,
 ) -> Result<(), Problem> {
-    let Why { reason } = read(body).await?;
+    let ReasonOnly { reason } = read(body).await?;
     let about = About::new(caller, headers, reason)?;
     let command = about.command(Change::SetNodeDrained { node, drained });
     // Two concurrent drains could each rely on the other node to keep issuing.

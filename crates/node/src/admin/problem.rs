@@ -2,7 +2,8 @@
 //! do.
 
 use crate::raft::members::Refusal;
-use axum::http::{Method, StatusCode};
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use std::time::Duration;
 use tollgate_core::account::AccountId;
 use tollgate_core::admin::REPLIES_MAX;
@@ -12,6 +13,9 @@ use tollgate_core::issuer::Holdings;
 use tollgate_wire::identity::{PeerIdentity, Role};
 
 pub(super) use tollgate_http::Problem;
+
+/// The longest text of a rejection that is repeated. It may quote the request.
+const REJECTION_BYTES_MAX: usize = 4096;
 
 /// The request cannot be parsed or is missing something.
 pub(super) fn malformed(detail: impl Into<String>) -> Problem {
@@ -51,6 +55,28 @@ pub(super) fn not_found(what: impl std::fmt::Display) -> Problem {
     let detail = format!("there is no {what}");
     let title = "Not found";
     Problem::new(StatusCode::NOT_FOUND, "/problems/not-found", title, detail)
+}
+
+/// The request would create something that exists.
+pub(super) fn exists(what: impl std::fmt::Display) -> Problem {
+    let detail = format!("the {what} exists already: update it, or choose another id");
+    let title = "The resource exists already";
+    Problem::new(StatusCode::CONFLICT, "/problems/exists", title, detail)
+}
+
+/// Turns the plain text with which axum rejects a path or a query into a problem document.
+pub(super) async fn of_rejection(response: Response) -> Response {
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let is_text = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
+    if !is_text || !response.status().is_client_error() {
+        return response;
+    }
+    let text = axum::body::to_bytes(response.into_body(), REJECTION_BYTES_MAX).await;
+    let detail = match &text {
+        Ok(text) => String::from_utf8_lossy(text),
+        Err(_) => "the path or the query is invalid".into(),
+    };
+    malformed(detail).into_response()
 }
 
 /// The catalog has changed since the revision in the request's `If-Match` header.

@@ -2,16 +2,16 @@
 
 use super::AdminState;
 use super::changes::{About, external_id, judged, read, submit};
-use super::listings::{Page, SLICE_ROWS, answer, page};
+use super::listings::{Page, SLICE_ROWS, page, shown_environment, stored_environment};
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Query, State};
 use axum::http::HeaderMap;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
+use tollgate_api::common::{ByCustomer, ByLicense, Paging};
+use tollgate_api::ledger::{self as api, SeatChange, SeatChanged, SeatPage};
 use tollgate_core::account::{Environment, Name};
 use tollgate_core::admin::Change;
 use tollgate_core::ids::Revision;
@@ -21,11 +21,14 @@ use tollgate_core::protocol::seats::SeatId;
 use tollgate_core::subject;
 use tollgate_core::tagged::Tagged;
 
-/// `GET /seats`: the seats that are taken.
+/// List the seats that are taken
+#[utoipa::path(get, path = "/admin/v1/seats", tag = "seats",
+    params(Paging, ByCustomer, ByLicense),
+    responses((status = 200, description = "One page.", body = SeatPage)))]
 pub(super) async fn list(
     State(state): State<Arc<AdminState>>,
     Query(query): Query<Page>,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<SeatPage>, Problem> {
     let (customer, license, limit) = (query.customer()?, query.license()?, query.limit()?);
     let expected = "LICENSE/ENVIRONMENT/USER, as returned in `next` of the previous page";
     let cursor = |text| parse_id(text).ok_or_else(|| problem::field("after", text, expected));
@@ -36,7 +39,9 @@ pub(super) async fn list(
             .map(|(id, seat)| (id.clone(), row(ledger, id, seat, customer.as_ref())))
             .collect()
     };
-    Ok(answer("seats", page(&state, limit, after, read).await))
+    let (seats, next) = page(&state, limit, after, read).await;
+    let next = next.map(|id| id.to_string());
+    Ok(Json(SeatPage { seats, next }))
 }
 
 fn parse_id(text: &str) -> Option<SeatId> {
@@ -51,40 +56,32 @@ fn parse_id(text: &str) -> Option<SeatId> {
 }
 
 /// A seat as it is listed, or `None` if it belongs to another customer than the `wanted` one.
-fn row(ledger: &Ledger, id: &SeatId, seat: Seat, wanted: Option<&Name>) -> Option<Value> {
+fn row(ledger: &Ledger, id: &SeatId, seat: Seat, wanted: Option<&Name>) -> Option<api::Seat> {
     let catalog = ledger.catalog();
     let customer = &catalog.license(id.license.as_str())?.customer;
-    wanted.is_none_or(|wanted| wanted == customer).then(|| {
-        json!({
-            "customer": customer,
-            "license": id.license,
-            "environment": id.environment,
-            "user": id.user,
-            "assigned": seat.assigned,
-            "since_ms": seat.since.0,
-            "expires_ms": seat.expires.map(|at| at.0),
-            "in_use": ledger.seats_in_use(&id.license, id.environment),
-            "limit": catalog.seats_of(id.license.as_str()).map(|seats| seats.count),
+    wanted
+        .is_none_or(|wanted| wanted == customer)
+        .then(|| api::Seat {
+            customer: customer.to_string(),
+            license: id.license.to_string(),
+            environment: shown_environment(id.environment),
+            user: id.user.to_string(),
+            assigned: seat.assigned,
+            since_ms: seat.since.0,
+            expires_ms: seat.expires.map(|at| at.0),
+            in_use: ledger.seats_in_use(&id.license, id.environment).into(),
+            limit: catalog
+                .seats_of(id.license.as_str())
+                .map(|seats| seats.count),
         })
-    })
 }
 
-/// The body of [`assign`] and [`release`].
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SeatChange {
-    #[serde(alias = "licence")]
-    license: String,
-    user: String,
-    #[serde(default)]
-    environment: Option<Environment>,
-    #[serde(default)]
-    reason: Option<String>,
-}
+type Changed = Result<(Extension<Revision>, Json<SeatChanged>), Problem>;
 
-type Changed = Result<(Extension<Revision>, Json<Value>), Problem>;
-
-/// `POST /seats/assign`: gives a user a seat until it is released.
+/// Give a user a seat until it is released
+#[utoipa::path(post, path = "/admin/v1/seats/assign", tag = "seats",
+    request_body = SeatChange,
+    responses((status = 200, description = "The result.", body = SeatChanged)))]
 pub(super) async fn assign(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
@@ -94,7 +91,10 @@ pub(super) async fn assign(
     change_seat(&state, &caller, &headers, body, Change::AssignSeat).await
 }
 
-/// `POST /seats/release`: frees a user's seat.
+/// Free a user's seat
+#[utoipa::path(post, path = "/admin/v1/seats/release", tag = "seats",
+    request_body = SeatChange,
+    responses((status = 200, description = "The result.", body = SeatChanged)))]
 pub(super) async fn release(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
@@ -118,14 +118,17 @@ async fn change_seat(
     })?;
     let id = SeatId {
         license: external_id("license", &request.license)?,
-        environment: request.environment.unwrap_or(Environment::Live),
+        environment: stored_environment(request.environment.unwrap_or_default()),
         user,
     };
     let command = about.command(change(Tagged(id.clone())));
     let (revision, changed) = judged(submit(state, command).await?)?;
-    let body = json!({
-        "revision": revision.to_string(), "changed": changed,
-        "license": id.license, "environment": id.environment, "user": id.user,
-    });
+    let body = SeatChanged {
+        revision: revision.to_string(),
+        changed,
+        license: id.license.to_string(),
+        environment: shown_environment(id.environment),
+        user: id.user.to_string(),
+    };
     Ok((Extension(revision), Json(body)))
 }

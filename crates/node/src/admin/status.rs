@@ -3,18 +3,21 @@
 use super::AdminState;
 use super::problem::{self, Problem};
 use crate::base::clock;
-use crate::machine::AlarmCounts;
 use axum::Json;
 use axum::extract::State;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tollgate_api::cluster::{
+    Disk, IssuerCounts, Member, NodeStatus, SessionCounts, SlotOwner, SnapshotProgress,
+};
 use tollgate_core::ids::{Epoch, NodeId, Slot};
 use tollgate_core::message::Route;
 
-/// `GET /status`
-pub(super) async fn status(State(state): State<Arc<AdminState>>) -> Json<Value> {
+/// Get the node's status
+#[utoipa::path(get, path = "/admin/v1/status", tag = "cluster",
+    responses((status = 200, description = "The cluster as this node sees it.", body = NodeStatus)))]
+pub(super) async fn status(State(state): State<Arc<AdminState>>) -> Json<NodeStatus> {
     let standing = state.consensus.standing().borrow().clone();
     let applied = *state.consensus.applied().borrow();
     let transfer = state.consensus.transfer();
@@ -28,54 +31,67 @@ pub(super) async fn status(State(state): State<Arc<AdminState>>) -> Json<Value> 
     // That a removed node was drained is kept.
     let known = state.store.members();
     let is_member = |node: &NodeId| known.contains_key(&node.0);
-    let drained: Vec<NodeId> = ledger.drained().filter(is_member).collect();
-    Json(json!({
-        "cluster": state.cluster,
-        "incarnation": ledger.incarnation(),
-        "cluster_version": ledger.cluster_version(),
-        "supported_cluster_version": ledger.supported_version(),
-        "node": state.node,
-        "boot": service.as_ref().map(|service| service.node.1),
-        "role": role(&standing, state.node),
-        "term": standing.term,
-        "leader": standing.leader,
-        "voters": standing.voters,
-        "members": members(&state),
-        "last_index": standing.last_index,
-        "committed": standing.committed_index,
-        "applied": applied.unwrap_or(0),
-        "snapshot": {
-            "received_bytes": transfer.received,
-            "bytes": transfer.bytes,
-            "under_way": transfer.is_under_way,
+    let drained = ledger
+        .drained()
+        .filter(is_member)
+        .map(|node| node.0)
+        .collect();
+    let alarms = state.ledger.alarms().all();
+    Json(NodeStatus {
+        cluster: state.cluster.to_string(),
+        incarnation: ledger.incarnation().0,
+        cluster_version: ledger.cluster_version(),
+        supported_cluster_version: ledger.supported_version(),
+        node: state.node.0,
+        boot: service.as_ref().map(|service| service.node.1.0),
+        role: role(&standing, state.node).to_owned(),
+        term: standing.term,
+        leader: standing.leader.map(|leader| leader.0),
+        voters: standing.voters.iter().map(|voter| voter.0).collect(),
+        members: members(&state),
+        last_index: standing.last_index,
+        committed: standing.committed_index,
+        applied: applied.unwrap_or(0),
+        snapshot: SnapshotProgress {
+            received_bytes: transfer.received,
+            bytes: transfer.bytes,
+            under_way: transfer.is_under_way,
         },
-        "ledger_index": ledger.index(),
-        "ledger_time_ms": ledger.time().0,
-        "revision": ledger.catalog().revision().to_string(),
-        "digest": format!("{:032x}", ledger.digest()),
-        "confirmed_age_ms": service.as_ref().and_then(|s| s.confirmation.age_ms(clock::mono())),
-        "slots": slots(&routes),
-        "drained": drained,
-        "owners": owners(&routes),
-        "unowned": routes.iter().filter(|route| route.owner.is_none()).count(),
-        "routes_index": ledger.routes_index(),
-        "sessions": {
-            "open": sizes.sessions_open,
-            "absent": sizes.sessions_absent,
-            "known": sizes.sessions_known,
+        ledger_index: ledger.index(),
+        ledger_time_ms: ledger.time().0,
+        revision: ledger.catalog().revision().to_string(),
+        digest: format!("{:032x}", ledger.digest()),
+        confirmed_age_ms: service
+            .as_ref()
+            .and_then(|s| s.confirmation.age_ms(clock::mono())),
+        slots: slots(&routes),
+        drained,
+        owners: owners(&routes),
+        unowned: routes.iter().filter(|route| route.owner.is_none()).count(),
+        routes_index: ledger.routes_index(),
+        sessions: SessionCounts {
+            open: sizes.sessions_open,
+            absent: sizes.sessions_absent,
+            known: sizes.sessions_known,
         },
-        "edges_connected": load(&issuer.connected),
-        "accounts": sizes.accounts,
-        "issuer": {
-            "granted_units": load(&issuer.granted),
-            "pooled_units": load(&issuer.pooled),
-            "stranded_units": load(&issuer.stranded),
-            "recalls": load(&issuer.recalls),
+        edges_connected: load(&issuer.connected),
+        accounts: sizes.accounts,
+        issuer: IssuerCounts {
+            granted_units: load(&issuer.granted),
+            pooled_units: load(&issuer.pooled),
+            stranded_units: load(&issuer.stranded),
+            recalls: load(&issuer.recalls),
         },
-        "suspense_units": ledger.suspense_units(),
-        "alarms": alarms(state.ledger.alarms()),
-        "disk": { "path": state.data_dir, "free_bytes": free, "total_bytes": total },
-    }))
+        suspense_units: ledger.suspense_units(),
+        alarms: alarms
+            .map(|(name, count)| (name.to_owned(), count))
+            .collect(),
+        disk: Disk {
+            path: state.data_dir.display().to_string(),
+            free_bytes: free,
+            total_bytes: total,
+        },
+    })
 }
 
 fn role(standing: &crate::raft::consensus::Standing, node: NodeId) -> &'static str {
@@ -88,24 +104,27 @@ fn role(standing: &crate::raft::consensus::Standing, node: NodeId) -> &'static s
     }
 }
 
-fn members(state: &AdminState) -> Value {
+fn members(state: &AdminState) -> Vec<Member> {
     crate::raft::member_addresses(&state.store, &state.configured)
         .iter()
-        .map(|(node, quic)| json!({ "node": node, "quic": quic }))
+        .map(|(node, quic)| Member {
+            node: *node,
+            quic: quic.clone(),
+        })
         .collect()
 }
 
 /// Per node: how many slots it is issuer of.
-fn slots(routes: &[Route]) -> BTreeMap<u64, usize> {
+fn slots(routes: &[Route]) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for (node, _) in routes.iter().filter_map(|route| route.owner) {
-        *counts.entry(node.0).or_default() += 1;
+        *counts.entry(node.0.to_string()).or_default() += 1;
     }
     counts
 }
 
 /// Per owner: how many slots, and the range of their epochs.
-fn owners(routes: &[Route]) -> Value {
+fn owners(routes: &[Route]) -> Vec<SlotOwner> {
     let mut owners: BTreeMap<_, (usize, Epoch, Epoch)> = BTreeMap::new();
     for route in routes {
         let Some((node, boot)) = route.owner else {
@@ -118,16 +137,16 @@ fn owners(routes: &[Route]) -> Value {
         owner.1 = owner.1.min(route.epoch);
         owner.2 = owner.2.max(route.epoch);
     }
-    let row = |((node, boot), (count, low, high)): (_, (usize, Epoch, Epoch))| json!({ "node": node, "boot": boot, "slots": count, "epoch_min": low, "epoch_max": high });
-    owners.into_iter().map(row).collect()
-}
-
-fn alarms(counts: &AlarmCounts) -> Value {
-    counts
-        .all()
-        .map(|(name, count)| (name.to_owned(), json!(count)))
-        .collect::<serde_json::Map<_, _>>()
-        .into()
+    owners
+        .into_iter()
+        .map(|((node, boot), (slots, low, high))| SlotOwner {
+            node: node.0,
+            boot: boot.0,
+            slots,
+            epoch_min: low.0,
+            epoch_max: high.0,
+        })
+        .collect()
 }
 
 /// Free and whole size of the disk under the data directory, in bytes.

@@ -3,28 +3,35 @@
 
 use super::AdminState;
 use super::changes::{About, catch_up, judged, pepper, read, submit};
-use super::nodes::{self, Why};
+use super::nodes;
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tollgate_api::cluster::Upgraded;
+use tollgate_api::common::ReasonOnly;
 use tollgate_core::admin::Change;
 use tollgate_core::ids::NodeId;
 
-/// `POST /cluster/upgrade` raises the cluster version to the newest one that any member supports,
-/// provided that all members support it. Only the leader handles it.
+/// Raise the cluster version
+///
+/// Raises it to the newest version that any member supports, provided that all members support it.
+/// The request must go to the leader.
+#[utoipa::path(post, path = "/admin/v1/cluster/upgrade", tag = "cluster",
+    request_body = ReasonOnly,
+    responses((status = 200, description = "The result.", body = Upgraded)))]
 pub(super) async fn upgrade(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Problem> {
-    let Why { reason } = read(body).await?;
+) -> Result<Json<Upgraded>, Problem> {
+    let ReasonOnly { reason } = read(body).await?;
     let about = About::new(&caller, &headers, reason)?;
     // Until the cluster has a pepper, its founders are still choosing the version.
     pepper(&state)?;
@@ -44,7 +51,10 @@ pub(super) async fn upgrade(
     let to = choose(in_force, &supported.collect())?;
     let command = about.command(Change::RaiseClusterVersion { to });
     let (_, changed) = judged(submit(&state, command).await?)?;
-    Ok(Json(json!({ "cluster_version": to, "changed": changed })))
+    Ok(Json(Upgraded {
+        cluster_version: to,
+        changed,
+    }))
 }
 
 /// Chooses the version to raise to. `supported` has every member, with `None` if it did not answer.

@@ -17,11 +17,10 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
+use tollgate_api::ledger::{WriteOff, WrittenOff};
 use tollgate_core::account::AccountId;
 use tollgate_core::admin::{self, AdminReply, Census, Change};
 use tollgate_core::ids::{Epoch, Units};
@@ -35,23 +34,18 @@ const CENSUS_DEADLINE: Duration = Duration::from_secs(2);
 /// report every second.
 const REPORTED_AFTER: Duration = Duration::from_millis(1500);
 
-/// Body of [`write_off`].
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct WriteOff {
-    account: String,
-    units: Units,
-    #[serde(default)]
-    reason: Option<String>,
-}
-
-/// `POST /write-offs`
+/// Write off outstanding units
+///
+/// The request must go to the account's issuer. Other nodes answer 421 and name it.
+#[utoipa::path(post, path = "/admin/v1/write-offs", tag = "usage",
+    request_body = WriteOff,
+    responses((status = 200, description = "The result.", body = WrittenOff)))]
 pub(super) async fn write_off(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<WrittenOff>, Problem> {
     let request: WriteOff = read(body).await?;
     let about = About::new(&caller, &headers, request.reason)?;
     let account = AccountId::parse(&request.account)
@@ -77,13 +71,13 @@ pub(super) async fn write_off(
         let refused = judged(reply).err();
         return Err(refused.unwrap_or_else(|| problem::internal("nothing was written off")));
     };
-    Ok(Json(json!({
-        "account": account,
-        "written_off": freed,
-        "out_before": out.saturating_add(freed),
-        "out": out,
-        "admitted_beyond_limit_at_most": freed,
-    })))
+    Ok(Json(WrittenOff {
+        account: account.to_string(),
+        written_off: freed,
+        out_before: out.saturating_add(freed),
+        out,
+        admitted_beyond_limit_at_most: freed,
+    }))
 }
 
 /// Counts the account's units that the issuer and the edges hold, and fails unless at least `units`

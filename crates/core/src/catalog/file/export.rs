@@ -14,7 +14,8 @@ use crate::catalog::Catalog;
 use crate::model::account::{Environment, Name};
 use crate::model::calendar::StatedCalendar;
 use crate::model::catalog::{Allowance, Customer, License, Limit, OnUnavailable, Plan};
-use crate::model::key_details::KeyKind;
+use crate::model::key_details::{KeyDetails, KeyKind};
+use crate::model::labels::Labels;
 use crate::model::routes::{ChargeOn, Route};
 use crate::model::terms::{
     Amount, Feature, KeyTerms, LicenseTerms, Meter, PlanTerms, REQUESTS, UNCAPPED,
@@ -33,7 +34,9 @@ impl CatalogFile {
         for plan in catalog.plans() {
             file.add_plan_with(plan, catalog.plan_terms(plan));
         }
-        catalog.customers().for_each(|c| file.add_customer(c));
+        for customer in catalog.customers() {
+            file.add_customer_with(customer, catalog.customer_labels(&customer.id));
+        }
         for license in catalog.licenses() {
             file.add_license_with(license, catalog.license_terms(license.id.as_str()));
         }
@@ -45,7 +48,8 @@ impl CatalogFile {
             if is_declared && (key.revoked_at.is_some() || details.suspended) {
                 continue;
             }
-            file.add_key_of_kind((&key.id, &key.license, key.environment), terms, details);
+            let owner = (&key.id, &key.license, key.environment);
+            file.add_labeled_key(owner, terms, details, catalog.key_labels(&key.id));
         }
         for provider in catalog.identity_providers() {
             file.add_identity_provider(provider);
@@ -81,11 +85,19 @@ impl CatalogFile {
         });
     }
 
-    /// Adds a customer.
+    /// Adds a customer that has no name and no metadata.
     pub fn add_customer(&mut self, customer: &Customer) {
+        self.add_customer_with(customer, &Labels::default());
+    }
+
+    /// Adds a customer.
+    pub fn add_customer_with(&mut self, customer: &Customer, labels: &Labels) {
+        let (name, metadata) = label_fields(labels);
         let (time_zone, billing_day) = calendar_fields(&customer.calendar);
         self.customer.push(CustomerEntry {
             id: Some(Field::text(&customer.id)),
+            name,
+            metadata,
             time_zone,
             billing_day,
         });
@@ -135,6 +147,39 @@ impl CatalogFile {
             ..terms.into()
         });
     }
+
+    /// Like [`Self::add_key_of_kind`], with the key's name and metadata.
+    pub fn add_labeled_key(
+        &mut self,
+        (id, license, environment): (&Name, &Name, Environment),
+        terms: &KeyTerms,
+        details: &KeyDetails,
+        labels: &Labels,
+    ) {
+        let before = self.key.len();
+        self.add_key_of_kind((id, license, environment), terms, details);
+        if *labels == Labels::default() {
+            return;
+        }
+        // A declared caller without restrictions needs a `[[key]]` only for its labels.
+        let is_declared = matches!(details.kind, KeyKind::Declared { .. }) && !details.removed;
+        if is_declared && self.key.len() == before {
+            self.add_key(id, license, environment);
+        }
+        if let Some(entry) = self.key.get_mut(before) {
+            (entry.name, entry.metadata) = label_fields(labels);
+        }
+    }
+}
+
+/// The fields `name` and `metadata`.
+fn label_fields(labels: &Labels) -> (Option<Field>, Option<Field>) {
+    let entries = labels
+        .metadata
+        .iter()
+        .map(|(key, value)| (key.clone(), Field::text(value)));
+    let metadata = (!labels.metadata.is_empty()).then(|| Field::Table(entries.collect()));
+    (labels.name.as_ref().map(Field::text), metadata)
 }
 
 impl PlanEntry {

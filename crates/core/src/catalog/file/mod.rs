@@ -196,6 +196,12 @@ pub struct CustomerEntry {
     /// A name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<Field>,
+    /// A name for people. If it is left out, the name stays as it is. An empty one removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<Field>,
+    /// A table of strings that replaces the metadata. If it is left out, the metadata stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Field>,
     /// Whose days and months its windows follow, as in `Europe/Berlin`; UTC when left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<Field>,
@@ -278,6 +284,12 @@ pub struct KeyEntry {
     /// The public id: the 12 characters after the prefix of the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<Field>,
+    /// A name for people. If it is left out, the name stays as it is. An empty one removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<Field>,
+    /// A table of strings that replaces the metadata. If it is left out, the metadata stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Field>,
     /// The license; cannot change.
     #[serde(alias = "licence", skip_serializing_if = "Option::is_none")]
     pub license: Option<Field>,

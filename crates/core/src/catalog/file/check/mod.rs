@@ -1,6 +1,7 @@
 //! Validates a catalog file, as far as that is possible without the stored catalog.
 
 mod credentials;
+mod labels;
 mod plan;
 mod route;
 mod terms;
@@ -15,6 +16,7 @@ use crate::model::account::{Environment, Name};
 use crate::model::calendar::{BillingDay, StatedCalendar, Zone, ZoneRule};
 use crate::model::catalog::{LicenseStatus, OnSwitch, SecretMac};
 use crate::model::credential;
+use crate::model::labels::LabelOwner;
 use crate::model::problem::{Problem, Problems};
 use crate::protocol::admin::Item;
 use crate::protocol::item::{ItemView, KeyView, LicenseView};
@@ -95,7 +97,15 @@ impl CatalogFile {
             items.extend(check.plan(&format!("plan[{at}]"), plan));
         }
         for (at, customer) in self.customer.iter().enumerate() {
-            items.extend(check.customer(&format!("customer[{at}]"), customer));
+            let path = format!("customer[{at}]");
+            let item = check.customer(&path, customer);
+            let owner = match &item {
+                Some(Item::Customer { id, .. }) => Some(LabelOwner::Customer(id.clone())),
+                _ => None,
+            };
+            items.extend(item);
+            let labels = (customer.name.as_ref(), customer.metadata.as_ref());
+            items.extend(check.labels(&path, owner, labels));
         }
         for (at, license) in self.license.iter().enumerate() {
             items.extend(check.license(&format!("license[{at}]"), license));
@@ -105,6 +115,12 @@ impl CatalogFile {
             let path = format!("key[{at}]");
             let key = check.key(&path, entry);
             items.extend(check.restricted_key(&path, entry, key.as_ref()));
+            let owner = key.as_ref().map(|key| LabelOwner::Key(key.id.clone()));
+            items.extend(check.labels(
+                &path,
+                owner,
+                (entry.name.as_ref(), entry.metadata.as_ref()),
+            ));
             keys.extend(key);
         }
         items.extend(check.credentials(self));

@@ -18,9 +18,11 @@ use crate::model::key_details::{KeyDetails, KeyKind};
 use crate::model::terms::KeyTerms;
 use crate::protocol::admin::{AdminCommand, AdminReply, Item};
 use crate::protocol::audit::Action;
+use crate::protocol::resources::Guard;
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use std::borrow::Cow;
 
 /// Plan versions a cluster holds.
 pub(super) const PLAN_VERSIONS_MAX: usize = 100_000;
@@ -32,7 +34,18 @@ pub(super) const LICENSES_MAX: usize = 4_000_000;
 pub(super) const KEYS_MAX: usize = 8_000_000;
 
 pub(super) fn apply(ledger: &mut Ledger, command: &AdminCommand, items: &[Item]) -> AdminReply {
-    match validate::validate(&ledger.catalog, items) {
+    let catalog = &ledger.catalog;
+    let items = &*match Guard::of(items) {
+        None => Cow::Borrowed(items),
+        Some(guard) if guard.replaced == catalog.hash_of_replaced(items) => {
+            catalog.with_other_routes(items)
+        }
+        Some(guard) => {
+            let (expected, current) = (guard.revision, catalog.revision());
+            return AdminReply::Conflict { expected, current };
+        }
+    };
+    match validate::validate(catalog, items) {
         Ok(()) => {
             let items = ledger.with_zone_history(items);
             let reply = write::write(ledger, command, &items);

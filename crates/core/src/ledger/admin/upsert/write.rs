@@ -13,11 +13,13 @@ use crate::model::calendar::{Changed, StatedCalendar};
 use crate::model::catalog::{
     Customer, FORMER_PLANS_MAX, FormerPlan, Key, License, LicenseStatus, Plan, PlanRef, Secret,
 };
+use crate::model::labels::{LabelOwner, Labels};
 use crate::model::routes::Route;
 use crate::model::terms::{LicenseTerms, Meter, PlanTerms};
 use crate::protocol::admin::{AdminCommand, AdminReply, Item};
 use crate::protocol::audit::Action;
 use crate::protocol::item::{ItemView, KeyView, LicenseView, PlanView};
+use crate::protocol::resources::{LabelChange, ResourceItem};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +37,7 @@ pub(super) fn write(ledger: &mut Ledger, command: &AdminCommand, items: &[Item])
         calendars: BTreeMap::new(),
         moved: BTreeSet::new(),
         routes: None,
+        labels: BTreeMap::new(),
     };
     // Owners first: whatever the order of the file, each record finds what it names.
     let mut views: Vec<_> = items.iter().map(Item::view).collect();
@@ -47,7 +50,7 @@ pub(super) fn write(ledger: &mut Ledger, command: &AdminCommand, items: &[Item])
 
 fn order(item: &ItemView<'_>) -> u8 {
     match item {
-        ItemView::Meter(_) => 0,
+        ItemView::Meter(_) | ItemView::Resource(_) => 0,
         ItemView::Plan(_) => 1,
         ItemView::Customer(..) => 2,
         ItemView::License(_) => 3,
@@ -74,6 +77,8 @@ struct Writer<'a> {
     moved: BTreeSet<Name>,
     /// The routes that replace those of the catalog, if the change states any.
     routes: Option<BTreeMap<&'a Name, &'a Route>>,
+    /// The labels that the change states. They are written together with their owners.
+    labels: BTreeMap<&'a LabelOwner, &'a LabelChange>,
 }
 
 impl<'a> Writer<'a> {
@@ -156,7 +161,18 @@ impl<'a> Writer<'a> {
             }
             ItemView::Key(key) => self.key(key),
             ItemView::Credential(item) => self.credential(item),
+            ItemView::Resource(ResourceItem::Labels(change)) => {
+                self.labels.insert(&change.owner, change);
+            }
+            ItemView::Resource(ResourceItem::Guard(_)) => {}
         }
+    }
+
+    /// The labels of a customer or key before and after the change.
+    fn labels_of(&self, owner: &LabelOwner) -> (Labels, Labels) {
+        let old = self.ledger.catalog.labels(owner);
+        let new = self.labels.get(owner).map(|change| change.applied_to(old));
+        (old.clone(), new.unwrap_or_else(|| old.clone()))
     }
 
     fn meter(&mut self, meter: &Meter) {
@@ -224,19 +240,22 @@ impl<'a> Writer<'a> {
 
     fn customer(&mut self, customer: Customer) {
         let before = self.ledger.catalog.customer(customer.id.as_str());
-        if before == Some(&customer) {
+        let owner = LabelOwner::Customer(customer.id.clone());
+        let (old_labels, labels) = self.labels_of(&owner);
+        if before == Some(&customer) && labels == old_labels {
             return;
         }
         if before.is_some_and(|before| before.calendar != customer.calendar) {
             self.moved.insert(customer.id.clone());
         }
-        let before = before.map(|before| json!(before));
+        let before = before.map(|before| labeled(json!(before), &old_labels));
         if before.is_none() {
             let index = self.ledger.index();
             self.ledger.created.customers.note(&customer.id, index);
         }
         let resource = format!("customer/{}", customer.id);
-        self.state(before, Some(json!(customer)), resource);
+        self.state(before, Some(labeled(json!(customer), &labels)), resource);
+        self.ledger.catalog.put_labels(owner, labels);
         self.customers.insert(customer.id.clone());
         self.ledger.catalog.put_customer(customer);
     }
@@ -304,8 +323,10 @@ impl<'a> Writer<'a> {
             catalog.key_terms(stated.id.as_str()),
         );
         let terms = stated.terms.unwrap_or(old_terms).clone();
+        let owner = LabelOwner::Key(stated.id.clone());
+        let (old_labels, labels) = self.labels_of(&owner);
         let key = match (old, stated.mac) {
-            (Some(old), _) if terms != *old_terms => old.clone(),
+            (Some(old), _) if terms != *old_terms || labels != old_labels => old.clone(),
             (None, Some(mac)) => Key {
                 id: stated.id.clone(),
                 license: stated.license.clone(),
@@ -320,17 +341,18 @@ impl<'a> Writer<'a> {
             _ => return,
         };
         let details = catalog.key_details(stated.id.as_str());
-        let before = old.map(|old| key_view(old, old_terms, details));
+        let before = old.map(|old| labeled(key_view(old, old_terms, details), &old_labels));
         if before.is_none() {
             let index = self.ledger.index();
             self.ledger.created.keys.note(&key.id, index);
         }
         self.state(
             before,
-            Some(key_view(&key, &terms, details)),
+            Some(labeled(key_view(&key, &terms, details), &labels)),
             format!("key/{}", key.id),
         );
         self.ledger.catalog.put_key_terms(&key.id, terms);
+        self.ledger.catalog.put_labels(owner, labels);
         if let Some(license) = self.ledger.catalog.license(key.license.as_str()) {
             self.customers.insert(license.customer.clone());
         }
@@ -396,6 +418,11 @@ fn former_plans(
     let surplus = former.len().saturating_sub(FORMER_PLANS_MAX);
     former.drain(..surplus);
     former
+}
+
+/// Adds its labels to a customer or key of the audit log, if it has any.
+fn labeled(view: Value, labels: &Labels) -> Value {
+    with_field(view, "labels", labels)
 }
 
 /// A plan for the audit log.

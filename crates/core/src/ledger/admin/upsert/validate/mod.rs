@@ -66,7 +66,7 @@ pub(super) fn validate(catalog: &Catalog, items: &[Item]) -> Result<(), Vec<Prob
             ItemView::Key(key) => validator.keys.insert(key.id),
             ItemView::Meter(meter) => validator.meters.insert(&meter.id),
             ItemView::Route(route) => validator.routes.insert(&route.id, route).is_none(),
-            ItemView::NoRoutes => true,
+            ItemView::NoRoutes | ItemView::Resource(_) => true,
             ItemView::Credential(item) => {
                 validator.credentials.insert(item.field(), item).is_none()
             }
@@ -107,6 +107,7 @@ pub(super) fn validate(catalog: &Catalog, items: &[Item]) -> Result<(), Vec<Prob
             | ItemView::Credential(_)
             | ItemView::Meter(_)
             | ItemView::Route(_)
+            | ItemView::Resource(_)
             | ItemView::NoRoutes => {}
         }
     }

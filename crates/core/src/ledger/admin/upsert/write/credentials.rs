@@ -10,6 +10,7 @@ use crate::model::account::{Environment, Name};
 use crate::model::catalog::Key;
 use crate::model::identity::Verifier;
 use crate::model::key_details::{DeclaredCaller, KeyDetails, KeyKind};
+use crate::model::labels::LabelOwner;
 use crate::protocol::credentials::CredentialItem;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -101,6 +102,10 @@ impl Writer<'_> {
             self.retire(old);
         }
         let catalog = &mut self.ledger.catalog;
+        if let Some(old) = &old {
+            let labels = catalog.key_labels(&old.id).clone();
+            catalog.put_labels(LabelOwner::Key(key.id.clone()), labels);
+        }
         catalog.put_key_terms(&key.id, terms);
         catalog.put_key_details(&key.id, details);
         let after = caller_view(catalog, &key);

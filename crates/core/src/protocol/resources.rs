@@ -1,0 +1,90 @@
+//! The items that set labels and that guard a change of single resources. They need cluster
+//! version 3.
+
+use crate::base::ids::Revision;
+use crate::base::tagged::is_default;
+use crate::model::labels::{LabelOwner, Labels};
+use crate::protocol::admin::Item;
+use crate::protocol::item::{ItemView, TaggedItem};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// An item that accompanies the records of a change, and is not a record itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ResourceItem {
+    /// The labels of a customer or key that the same change states.
+    Labels(LabelChange),
+    /// Marks the change as a request for single resources.
+    Guard(Guard),
+}
+
+/// New labels for a customer or key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabelChange {
+    /// The customer or key.
+    pub owner: LabelOwner,
+    /// The new name. An empty one removes the name, and `None` keeps it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub name: Option<String>,
+    /// The metadata that replaces the present one. `None` keeps it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub metadata: Option<BTreeMap<String, String>>,
+}
+
+impl LabelChange {
+    /// The labels that result from this change.
+    #[must_use]
+    pub fn applied_to(&self, old: &Labels) -> Labels {
+        let name = self.name.as_ref().or(old.name.as_ref());
+        Labels {
+            name: name.filter(|name| !name.is_empty()).cloned(),
+            metadata: self.metadata.as_ref().unwrap_or(&old.metadata).clone(),
+        }
+    }
+}
+
+/// Makes a change safe that a node has computed from the records that it read.
+///
+/// The ledger answers with a conflict if those records have changed since, so the node can read them
+/// again. Unlike a base revision, the guard ignores changes of other records. The routes of a
+/// guarded change are added to those of the catalog, instead of replacing them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Guard {
+    /// A hash of what the administrator sent. It identifies a repeated request, whose items may
+    /// differ because they were computed from newer records.
+    #[serde(with = "crate::base::hex")]
+    pub request: [u8; 32],
+    /// The catalog's revision when the node read the records.
+    pub revision: Revision,
+    /// [`crate::catalog::Catalog::hash_of_replaced`] of the change's items at that revision.
+    pub replaced: u64,
+}
+
+impl Guard {
+    /// The guard among the items of a change, if there is one.
+    #[must_use]
+    pub fn of(items: &[Item]) -> Option<&Self> {
+        items.iter().find_map(|item| match item.view() {
+            ItemView::Resource(ResourceItem::Guard(guard)) => Some(guard),
+            _ => None,
+        })
+    }
+}
+
+impl ResourceItem {
+    /// The item's name in messages.
+    #[must_use]
+    pub fn field(&self) -> String {
+        match self {
+            Self::Labels(change) => format!("{}.name or metadata", change.owner.field()),
+            Self::Guard(_) => "request".to_owned(),
+        }
+    }
+}
+
+impl From<ResourceItem> for Item {
+    fn from(item: ResourceItem) -> Self {
+        TaggedItem::Resource(item).into()
+    }
+}

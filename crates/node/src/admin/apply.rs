@@ -1,0 +1,214 @@
+//! `POST /apply`, which applies a catalog file or shows what it would change.
+//!
+//! A file gives the SHA-256 of each key's secret, and this module computes the HMAC under the pepper
+//! that is stored.
+
+use super::AdminState;
+use super::changes::{About, Changed, catch_up, judged, pepper, read, submit};
+use super::problem::{self, Problem};
+use super::roles::Caller;
+use super::version;
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Extension, Query, State};
+use axum::http::HeaderMap;
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+use tollgate_api::catalog::{Applied, ApplyRequest, Difference};
+use tollgate_api::common::DryRun;
+use tollgate_core::admin::{self, AdminCommand, AdminReply, Change, Item, ItemView, Trial};
+use tollgate_core::audit::AuditEntry;
+use tollgate_core::file::CatalogFile;
+use tollgate_core::version::CLUSTER_VERSION_2;
+
+/// Records looked up for a dry run while the replica's lock is held.
+const COPIED_AT_ONCE: usize = 256;
+
+/// How often a dry run begins anew because the catalog changed meanwhile.
+const TRIALS_MAX: usize = 5;
+
+/// An [`ApplyRequest`] whose values are not yet typed, so that validation can report every mistake.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Apply {
+    file: CatalogFile,
+    #[serde(default)]
+    reason: Option<String>,
+}
+
+/// Apply a catalog file
+///
+/// Creates or updates the records that the file names, either all of them or none.
+#[utoipa::path(post, path = "/admin/v1/apply", tag = "catalog",
+    params(DryRun),
+    request_body = ApplyRequest,
+    responses((status = 200, description = "What changed, or would change.", body = Applied)))]
+pub(super) async fn apply(
+    State(state): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<DryRun>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Changed<Applied>, Problem> {
+    let request: Apply = read(body).await?;
+    // A dry run leaves no audit entry, so it needs no reason.
+    let unneeded = query.dry_run.then(|| "a dry run".to_owned());
+    let about = About::new(&caller, &headers, request.reason.or(unneeded))?;
+    let checked = request
+        .file
+        .validate()
+        .map_err(|problems| problem::invalid(&problems))?;
+    let pepper = pepper(&state)?;
+    let mut items = checked.into_items(|sha256| pepper.mac(sha256));
+    choose_zone_rules(&state, &mut items).await?;
+    // Check the whole file, so that a dry run fails too and no part of a rejected file is staged.
+    let whole = Change::Apply {
+        items: items.clone(),
+    };
+    version::require(&state, &whole).await?;
+    if query.dry_run {
+        return dry_run(&state, about, items).await;
+    }
+    let mut last = None;
+    for command in commands(&about, items)? {
+        let staging = matches!(command.change, Change::Stage { .. });
+        match submit(&state, command).await? {
+            AdminReply::Staged { .. } if staging => {}
+            reply => last = Some(judged(reply)?),
+        }
+    }
+    let (revision, changed) =
+        last.ok_or_else(|| problem::internal("the upload was not committed"))?;
+    let body = Applied {
+        revision: revision.to_string(),
+        changed,
+        ..Applied::default()
+    };
+    Ok((Extension(revision), Json(body)))
+}
+
+/// Chooses the rules of the items' time zones, which depend on the stored rules and on the cluster
+/// version.
+async fn choose_zone_rules(state: &AdminState, items: &mut [Item]) -> Result<(), Problem> {
+    if items.iter().all(|item| item.time_zone().is_none()) {
+        return Ok(());
+    }
+    // The version never falls, and from version 2 on the stored rules play no part.
+    if state.ledger.read().cluster_version() < CLUSTER_VERSION_2 {
+        catch_up(&*state.consensus).await?;
+    }
+    for items in items.chunks_mut(COPIED_AT_ONCE) {
+        state.ledger.read().choose_zone_rules(items);
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+/// The commands that apply some records: one, or the parts and their commit.
+fn commands(about: &About, items: Vec<Item>) -> Result<Vec<AdminCommand>, Problem> {
+    let hash = admin::items_hash(&items);
+    let mut parts = admin::parts(items);
+    if parts.len() == 1 {
+        let items = parts.pop().unwrap_or_default();
+        return Ok(vec![about.command(Change::Apply { items })]);
+    }
+    let upload = about.idempotency_key.clone();
+    let count = u32::try_from(parts.len()).map_err(|_| {
+        problem::malformed(
+            "the file needs more parts than one upload may have: split it into several files",
+        )
+    })?;
+    let staged = parts
+        .into_iter()
+        .zip(0..)
+        .map(|(items, part)| AdminCommand {
+            // A part is not judged against the catalog; the commit is.
+            base_revision: None,
+            ..about.command(Change::Stage {
+                upload: upload.clone(),
+                part,
+                items,
+            })
+        });
+    let commit = Change::Commit {
+        upload: upload.clone(),
+        parts: count,
+        hash,
+    };
+    Ok(staged.chain([about.command(commit)]).collect())
+}
+
+/// What some records would change, tried beside the replica.
+async fn dry_run(
+    state: &AdminState,
+    about: About,
+    items: Vec<Item>,
+) -> Result<Changed<Applied>, Problem> {
+    // Otherwise this replica might not yet know the caller's revision or what the file refers to.
+    catch_up(&*state.consensus).await?;
+    for _ in 0..TRIALS_MAX {
+        let Some(trial) = gather(state, &items).await else {
+            continue;
+        };
+        let is_record = |item: &&Item| match item.view() {
+            ItemView::NoRoutes | ItemView::Resource(_) => false,
+            ItemView::Credential(item) => !item.is_removal(),
+            _ => true,
+        };
+        let warnings = state.ledger.read().catalog().warnings(&items);
+        let (revision, records) = (trial.revision(), items.iter().filter(is_record).count());
+        let sender = about.command(Change::Apply { items: Vec::new() });
+        let judging = move || {
+            trial.judge(
+                sender.principal,
+                sender.reason,
+                sender.base_revision,
+                &items,
+            )
+        };
+        let (reply, audit) = tokio::task::spawn_blocking(judging)
+            .await
+            .map_err(|error| problem::internal(error.to_string()))?;
+        let (_, changed) = judged(reply)?;
+        let written = audit.iter().filter(|entry| entry.after.is_some()).count();
+        let body = Applied {
+            revision: revision.to_string(),
+            changed,
+            dry_run: true,
+            unchanged: Some(records.saturating_sub(written)),
+            diff: Some(audit.iter().map(difference).collect()),
+            warnings,
+        };
+        return Ok((Extension(revision), Json(body)));
+    }
+    Err(problem::unavailable(
+        "the catalog changed while the file was being compared with it: repeat the request",
+    ))
+}
+
+/// Copies the catalog entries that the items refer to, a few at a time so that the replica is never
+/// locked for long. Returns `None` if the catalog changed meanwhile.
+async fn gather(state: &AdminState, items: &[Item]) -> Option<Trial> {
+    let mut trial = Trial::new(&state.ledger.read()).with_whole_records();
+    for some in items.chunks(COPIED_AT_ONCE) {
+        if !trial.copy_named(&state.ledger.read(), some) {
+            return None;
+        }
+        tokio::task::yield_now().await;
+    }
+    Some(trial)
+}
+
+fn difference(entry: &AuditEntry) -> Difference {
+    let value = |text: &Option<Arc<str>>| {
+        text.as_deref()
+            .map(|text| serde_json::from_str(text).unwrap_or_else(|_| json!(text)))
+    };
+    Difference {
+        action: entry.action.as_str().to_owned(),
+        resource: entry.resource.to_string(),
+        before: value(&entry.before),
+        after: value(&entry.after),
+    }
+}

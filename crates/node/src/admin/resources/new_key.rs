@@ -1,0 +1,126 @@
+//! Generates a key that is created as an entry of a catalog file, together with its labels or its
+//! license.
+
+use super::resource::Resource;
+use super::write::{self, new_entries, request_hash};
+use crate::admin::AdminState;
+use crate::admin::changes::{About, pepper, random};
+use crate::admin::listings::{convert, stored_environment};
+use crate::admin::problem::{self, Problem};
+use crate::base::clock;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tollgate_api::catalog::{CreatedKey, NewKey};
+use tollgate_api::common::Environment;
+use tollgate_core::account::Name;
+use tollgate_core::admin::Change;
+use tollgate_core::catalog::{Catalog, SecretMac};
+use tollgate_core::file::{Expiry, KeyEntry};
+use tollgate_core::ids::{Revision, Slot};
+use tollgate_core::{credential, hex};
+
+/// A key that has been generated but not yet stored.
+pub(super) struct GeneratedKey {
+    pub(super) resource: Resource,
+    /// Its entry for a catalog file.
+    pub(super) entry: Value,
+    pub(super) id: Name,
+    pub(super) credential: String,
+    mac: SecretMac,
+}
+
+impl GeneratedKey {
+    /// Generates a key with the other fields of `entry`.
+    ///
+    /// The secret is random. The public id is derived from the request and its idempotency key, so
+    /// that a repeat of the request finds the key that the first one created.
+    pub(super) fn new(
+        state: &AdminState,
+        (about, request): (&About, [u8; 32]),
+        (customer, license): (&Name, &Name),
+        mut entry: Value,
+    ) -> Result<Self, Problem> {
+        let sender = about.command(Change::Apply { items: Vec::new() });
+        let seed = json!([
+            sender.principal,
+            sender.idempotency_key,
+            hex::encode(&request)
+        ]);
+        let id = credential::key_id(
+            Slot::of(customer.as_str()),
+            &Sha256::digest(seed.to_string()),
+        );
+        let environment: Option<Environment> = convert(&entry["environment"])?;
+        let environment = stored_environment(environment.unwrap_or_default());
+        let composed = credential::recompose(environment, &id, &random()?)
+            .ok_or_else(|| problem::internal("a generated key id is invalid"))?;
+        let sha256 = credential::parse(&composed.text)
+            .map_err(|error| problem::internal(format!("a generated key is invalid: {error}")))?
+            .secret_sha256();
+        entry["id"] = json!(id);
+        entry["license"] = json!(license);
+        entry["secret_sha256"] = json!(hex::encode(&sha256));
+        fix_expiry(&mut entry)?;
+        Ok(Self {
+            resource: Resource::Key(id.clone()),
+            entry,
+            id,
+            credential: composed.text,
+            mac: pepper(state)?.mac(&sha256),
+        })
+    }
+
+    /// The whole key, if it was stored with this secret and not by an earlier request.
+    pub(super) fn into_credential(self, state: &AdminState) -> Option<String> {
+        let ledger = state.ledger.read();
+        let secrets = &ledger.catalog().key(self.id.as_str())?.secrets;
+        secrets
+            .iter()
+            .any(|secret| secret.mac == self.mac)
+            .then_some(self.credential)
+    }
+}
+
+/// Turns an expiry that is a duration into the time that a catalog file needs.
+fn fix_expiry(entry: &mut Value) -> Result<(), Problem> {
+    let (_, expiry) = convert::<KeyEntry>(entry)?
+        .restrictions_of_new_key()
+        .map_err(|problems| problem::invalid(&problems))?;
+    let now = clock::wall();
+    let at = match expiry {
+        None => return Ok(()),
+        Some(Expiry::At(at)) => at,
+        Some(Expiry::AfterMs(ms)) => now.plus_ms(ms),
+    };
+    if at <= now {
+        let help = "give a later time, or a duration such as 90d";
+        let past =
+            tollgate_core::catalog::Problem::new("expires", at, "a time in the future", help);
+        return Err(problem::invalid(&[past]));
+    }
+    entry["expires"] = json!(at.to_string());
+    Ok(())
+}
+
+/// Creates a bearer key that has a name or metadata.
+pub(in crate::admin) async fn create_labeled_key(
+    state: &AdminState,
+    about: &About,
+    (customer, license): (&Name, &Name),
+    request: NewKey,
+) -> Result<(Revision, CreatedKey), Problem> {
+    let fields = json!(NewKey {
+        reason: None,
+        ..request
+    });
+    let hash = request_hash("create a key", &Resource::License(license.clone()), &fields);
+    let key = GeneratedKey::new(state, (about, hash), (customer, license), fields)?;
+    let file = |catalog: &Catalog| new_entries(catalog, &[(&key.resource, &key.entry)]);
+    let revision = write::apply(state, about, hash, Some(&key.credential), file).await?;
+    let created = CreatedKey::Bearer {
+        revision: revision.to_string(),
+        key: key.id.to_string(),
+        credential: key.into_credential(state),
+    };
+    Ok((revision, created))
+}
