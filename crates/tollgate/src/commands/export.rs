@@ -14,6 +14,7 @@ use tollgate_core::account::{Environment, Name};
 use tollgate_core::file::CatalogFile;
 use tollgate_core::identity::Verifier;
 use tollgate_core::key_details::{KeyDetails, KeyKind};
+use tollgate_core::model::labels::Labels;
 
 /// The number of rows requested per page.
 const PAGE: usize = 1000;
@@ -78,24 +79,33 @@ async fn read(node: &AdminClient) -> Result<CatalogFile, Failure> {
         file.add_plan_with(&row(plan)?, &terms);
     }
     for customer in rows(node, "customers").await? {
-        file.add_customer(&row(customer)?);
+let labels = labels(&customer)?;
+file.add_customer_with(&row(customer)?, &labels);
     }
     for mut license in rows(node, "licenses").await? {
         let terms = terms(&mut license)?;
         file.add_license_with(&row(license)?, &terms);
     }
     for mut key in rows(node, "keys").await? {
+let mut labels = labels(&key)?;
         let Some(details) = details(&mut key)? else {
             continue;
         };
         let (id, license): (Name, Name) = (row(key["id"].take())?, row(key["license"].take())?);
         let environment: Environment = row(key["environment"].take())?;
-        file.add_key_of_kind((&id, &license, environment), &terms(&mut key)?, &details);
+// A declared caller that has no name is listed under its id.
+if let KeyKind::Declared { caller, .. } = &details.kind && labels.name == caller.label() { labels.name = None; }
+file.add_labeled_key((&id, &license, environment), &terms(&mut key)?, &details, &labels);
     }
     for provider in newer_rows(node, "identity_providers").await? {
         file.add_identity_provider(&row(provider)?);
     }
     Ok(file)
+}
+
+/// The name and metadata of a customer or key. An older node sends none.
+fn labels(record: &Value) -> Result<Labels, Failure> {
+Ok(Labels { name: row(record["name"].clone())?, metadata: row::<Option<_>>(record["metadata"].clone())?.unwrap_or_default() })
 }
 
 /// The details of a key that decide how it is exported. Returns `None` if it is left out.

@@ -23,6 +23,7 @@ pub mod key;
 mod log_input;
 pub mod node;
 pub mod replay;
+pub mod resources;
 pub mod seat;
 pub mod server;
 pub mod statement;

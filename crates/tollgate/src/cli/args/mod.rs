@@ -11,6 +11,7 @@ mod deploy;
 mod duration;
 mod explain;
 mod ledger;
+mod resources;
 mod seat;
 mod statement;
 mod traffic;
@@ -24,6 +25,7 @@ pub use deploy::{ClusterInit, ConfigCheck, ConfigCommand, Deploy, ProcessKind};
 pub use duration::Overlap;
 pub use explain::Explain;
 pub use ledger::{Accounts, Audit, Usage, WriteOff};
+pub use resources::{Customer, CustomerFields, License, LicenseFields, Plan, PlanFields, ResourceChange, ResourceId, Signup};
 pub use seat::{Seat, SeatChange};
 pub use statement::{
     BillingSettings, RecordFormat, Statement, StatementCommand, UsageCommand, UsageExport,
@@ -96,6 +98,28 @@ pub enum Command {
         /// The subcommand to run.
         #[command(subcommand)]
         command: Import,
+    },
+    /// Create a customer with a license and a key, all in one change.
+    ///
+    /// The key's secret is shown only once.
+    Signup(Signup),
+    /// Create, show, list or update customers.
+    Customer {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: Customer,
+    },
+    /// Create, show, list or update licenses.
+#[command(alias = "licence")]    License {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: License,
+    },
+    /// Create, show, list or update plans.
+    Plan {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: Plan,
     },
     /// Create, rotate, revoke or list API keys.
     Key {

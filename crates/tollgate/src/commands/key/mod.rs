@@ -104,7 +104,7 @@ async fn set_state(
 
 /// Fails if the response has no secret although the idempotency key was generated just now. An
 /// earlier attempt of this command must then have created the secret, and its response was lost.
-fn secret_arrived(secret: &Value, change: &Change) -> Result<(), Failure> {
+pub(super) fn secret_arrived(secret: &Value, change: &Change) -> Result<(), Failure> {
     match (secret, &change.idempotency_key) {
         (Value::Null, None) => Err(Failure::failed(
             "the secret was generated, but the node failed before its response arrived, so the \

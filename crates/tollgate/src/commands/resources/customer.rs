@@ -1,0 +1,62 @@
+//! `tollgate customer`: creates, shows, lists and updates customers.
+
+use super::{Resource, create, get, given, list, or_dash, update};
+use crate::cli::args;
+use crate::cli::output::{Failure, Format};
+use tollgate_api::catalog::{Customer, CustomerPatch, NewCustomer};
+
+/// Runs the command.
+///
+/// # Errors
+/// Fails with the node's error message.
+pub async fn run(format: Format, command: &args::Customer) -> Result<(), Failure> {
+    match command {
+        args::Customer::Create { fields, target } => {
+            let fields = fields.clone();
+            let request = NewCustomer {
+                id: target.id.clone(),
+                name: fields.name,
+                time_zone: fields.time_zone,
+                billing_day: fields.billing_day,
+                metadata: given(fields.metadata),
+                reason: Some(target.change.reason.clone()),
+            };
+            create::<Customer>(format, target, &request).await
+        }
+        args::Customer::Get(target) => get::<Customer>(format, target).await,
+        args::Customer::List { search, admin } => list::<Customer>(format, admin, &[("q", search.as_deref())]).await,
+        args::Customer::Update { fields, unset, unset_metadata, target } => {
+            let fields = fields.clone();
+            let removed = unset_metadata.iter().map(|key| (key.clone(), None));
+            let set = fields.metadata.into_iter().map(|(key, value)| (key, Some(value)));
+            let patch = CustomerPatch {
+                name: fields.name.map(Some),
+                time_zone: fields.time_zone.map(Some),
+                billing_day: fields.billing_day.map(Some),
+                metadata: given(removed.chain(set).collect()).map(Some),
+                reason: Some(target.change.reason.clone()),
+            };
+            update::<Customer>(format, target, &patch, unset).await
+        }
+    }
+}
+
+impl Resource for Customer {
+    const COLLECTION: &str = "customers";
+    const COLUMNS: &[&str] = &["customer", "name", "time zone", "billing day"];
+
+    fn row(&self) -> Vec<String> {
+        let zone = self.calendar.time_zone.as_ref();
+        vec![
+            self.id.clone(),
+            or_dash(self.name.as_ref()),
+            zone.map_or("UTC", |zone| &zone.name).to_owned(),
+            self.calendar.billing_day.unwrap_or(1).to_string(),
+        ]
+    }
+
+    fn details(&self) -> Vec<String> {
+        let entries = self.metadata.iter();
+        entries.map(|(key, value)| format!("metadata {key}: {value}")).collect()
+    }
+}

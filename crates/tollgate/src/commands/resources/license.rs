@@ -1,0 +1,84 @@
+//! `tollgate license`: creates, shows, lists and updates licenses.
+
+use super::{Resource, create, get, given, list, or_dash, update};
+use crate::cli::args;
+use crate::cli::output::{Failure, Format, number};
+use tollgate_api::catalog::{Amount, License, LicensePatch, NewLicense};
+use tollgate_core::time::LedgerTime;
+
+/// Runs the command.
+///
+/// # Errors
+/// Fails with the node's error message.
+pub async fn run(format: Format, command: &args::License) -> Result<(), Failure> {
+    match command {
+        args::License::Create { customer, plan, fields, target } => {
+            let fields = fields.clone();
+            let request = NewLicense {
+                id: target.id.clone(),
+                customer: customer.clone(),
+                plan: plan.clone(),
+                plan_version: fields.plan_version,
+                status: fields.status,
+                time_zone: fields.time_zone,
+                billing_day: fields.billing_day,
+                on_switch: None,
+                expires: fields.expires,
+                past_due_grace: fields.past_due_grace,
+                overrides: given(fields.overrides),
+                reason: Some(target.change.reason.clone()),
+            };
+            create::<License>(format, target, &request).await
+        }
+        args::License::Get(target) => get::<License>(format, target).await,
+        args::License::List { customer, admin } => list::<License>(format, admin, &[("customer", customer.as_deref())]).await,
+        args::License::Update { plan, on_switch, fields, unset, target } => {
+            let fields = fields.clone();
+            let patch = LicensePatch {
+                plan: plan.clone(),
+                plan_version: fields.plan_version.map(Some),
+                status: fields.status.map(Some),
+                time_zone: fields.time_zone.map(Some),
+                billing_day: fields.billing_day.map(Some),
+                on_switch: on_switch.clone().map(Some),
+                expires: fields.expires.map(Some),
+                past_due_grace: fields.past_due_grace.map(Some),
+                overrides: given(fields.overrides).map(Some),
+                reason: Some(target.change.reason.clone()),
+            };
+            update::<License>(format, target, &patch, unset).await
+        }
+    }
+}
+
+impl Resource for License {
+    const COLLECTION: &str = "licenses";
+    const COLUMNS: &[&str] = &["license", "customer", "plan", "status", "expires"];
+
+    fn row(&self) -> Vec<String> {
+        let pinned = self.version.map(|version| format!("@{version}"));
+        vec![
+            self.id.clone(),
+            self.customer.clone(),
+            format!("{}{}", self.plan, pinned.unwrap_or_default()),
+            self.status.clone(),
+            or_dash(self.terms.expires.map(LedgerTime)),
+        ]
+    }
+
+    fn details(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        lines.extend(self.calendar.time_zone.as_ref().map(|zone| format!("time zone: {}", zone.name)));
+        lines.extend(self.calendar.billing_day.map(|day| format!("billing day: {day}")));
+        for (limit, stated) in &self.terms.overrides {
+            let amount = match &stated.amount {
+                Amount::Quota(units) => format!("quota {}", number(*units)),
+                Amount::Rate(it) => format!("rate {}/h, burst {}", number(it.rate), number(it.burst)),
+                Amount::Permits(permits) => format!("{} permits", number(*permits)),
+            };
+            let until = stated.until.map(|at| format!(" until {}", LedgerTime(at)));
+            lines.push(format!("override {limit}: {amount}{}", until.unwrap_or_default()));
+        }
+        lines
+    }
+}
