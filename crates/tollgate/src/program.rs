@@ -107,10 +107,16 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
         Command::Apply(args) => on_runtime(commands::apply::apply(cli.output, args)),
         Command::Export(args) => on_runtime(commands::export::run(cli.output, args)),
         Command::Import { command } => commands::import::run(cli.output, command),
-Command::Signup(args) => on_runtime(commands::resources::signup::run(cli.output, args)),
-Command::Customer { command } => on_runtime(commands::resources::customer::run(cli.output, command)),
-Command::License { command } => on_runtime(commands::resources::license::run(cli.output, command)),
-Command::Plan { command } => on_runtime(commands::resources::plan::run(cli.output, command)),
+        Command::Signup(args) => on_runtime(commands::resources::signup::run(cli.output, args)),
+        Command::Customer { command } => {
+            on_runtime(commands::resources::customer::run(cli.output, command))
+        }
+        Command::License { command } => {
+            on_runtime(commands::resources::license::run(cli.output, command))
+        }
+        Command::Plan { command } => {
+            on_runtime(commands::resources::plan::run(cli.output, command))
+        }
         Command::Key { command } => on_runtime(commands::key::run(cli.output, command)),
         Command::Seat { command } => on_runtime(commands::seat::run(cli.output, command)),
         Command::Node { command } => on_runtime(commands::node::run(cli.output, command)),

@@ -120,7 +120,7 @@ pub(crate) const CI: &[Step] = &[
         program: "sh",
         args: &[
             "-c",
-            ".ci/install-signer && target/signer/bin/ruff check --no-cache --line-length 120 tests/tools/signatures clients/python tests/tools/deployment",
+            ".ci/install-signer && target/signer/bin/ruff check --no-cache --line-length 120 tests/tools/signatures clients/python tests/tools/deployment tests/tools/schemathesis",
         ],
         ..CARGO
     },

@@ -2,7 +2,8 @@
 //! and nowhere else.
 
 use super::changes::{
-    About, Changed, external_id, find, judged, name, pepper, random, read, submit, submit_with_secret,
+    About, Changed, external_id, find, judged, name, pepper, random, read, submit,
+    submit_with_secret,
 };
 use super::listings::{convert, stored_environment};
 use super::problem::{self, Problem};

@@ -139,12 +139,12 @@ fn as_in_files(record: &Value) -> Value {
         }
     }
     if let Value::Object(fields) = &mut record {
-if let Some(labels) = fields.remove("labels") {
-// A field called `name` would be taken for a part of the record's id.
-fields.insert("display name".to_owned(), labels["name"].clone());
-let metadata = labels["metadata"].as_object().into_iter().flatten();
-fields.extend(metadata.map(|(key, value)| (format!("metadata.{key}"), value.clone())));
-}
+        if let Some(labels) = fields.remove("labels") {
+            // A field called `name` would be taken for a part of the record's id.
+            fields.insert("display name".to_owned(), labels["name"].clone());
+            let metadata = labels["metadata"].as_object().into_iter().flatten();
+            fields.extend(metadata.map(|(key, value)| (format!("metadata.{key}"), value.clone())));
+        }
         if let Some(since) = fields.get_mut("past_due_since")
             && let Some(ms) = since.as_u64()
         {

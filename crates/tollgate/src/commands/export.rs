@@ -79,23 +79,32 @@ async fn read(node: &AdminClient) -> Result<CatalogFile, Failure> {
         file.add_plan_with(&row(plan)?, &terms);
     }
     for customer in rows(node, "customers").await? {
-let labels = labels(&customer)?;
-file.add_customer_with(&row(customer)?, &labels);
+        let labels = labels(&customer)?;
+        file.add_customer_with(&row(customer)?, &labels);
     }
     for mut license in rows(node, "licenses").await? {
         let terms = terms(&mut license)?;
         file.add_license_with(&row(license)?, &terms);
     }
     for mut key in rows(node, "keys").await? {
-let mut labels = labels(&key)?;
+        let mut labels = labels(&key)?;
         let Some(details) = details(&mut key)? else {
             continue;
         };
         let (id, license): (Name, Name) = (row(key["id"].take())?, row(key["license"].take())?);
         let environment: Environment = row(key["environment"].take())?;
-// A declared caller that has no name is listed under its id.
-if let KeyKind::Declared { caller, .. } = &details.kind && labels.name == caller.label() { labels.name = None; }
-file.add_labeled_key((&id, &license, environment), &terms(&mut key)?, &details, &labels);
+        // A declared caller that has no name is listed under its id.
+        if let KeyKind::Declared { caller, .. } = &details.kind
+            && labels.name == caller.label()
+        {
+            labels.name = None;
+        }
+        file.add_labeled_key(
+            (&id, &license, environment),
+            &terms(&mut key)?,
+            &details,
+            &labels,
+        );
     }
     for provider in newer_rows(node, "identity_providers").await? {
         file.add_identity_provider(&row(provider)?);
@@ -105,7 +114,10 @@ file.add_labeled_key((&id, &license, environment), &terms(&mut key)?, &details, 
 
 /// The name and metadata of a customer or key. An older node sends none.
 fn labels(record: &Value) -> Result<Labels, Failure> {
-Ok(Labels { name: row(record["name"].clone())?, metadata: row::<Option<_>>(record["metadata"].clone())?.unwrap_or_default() })
+    Ok(Labels {
+        name: row(record["name"].clone())?,
+        metadata: row::<Option<_>>(record["metadata"].clone())?.unwrap_or_default(),
+    })
 }
 
 /// The details of a key that decide how it is exported. Returns `None` if it is left out.

@@ -8,7 +8,9 @@
 use super::resource::Resource;
 use super::rows;
 use crate::admin::AdminState;
-use crate::admin::changes::{About, CHANGE_DEADLINE_MS, Changed, catch_up, judged, pepper, submit, submit_with_secret};
+use crate::admin::changes::{
+    About, CHANGE_DEADLINE_MS, Changed, catch_up, judged, pepper, submit, submit_with_secret,
+};
 use crate::admin::problem::{self, Problem};
 use crate::admin::roles::Caller;
 use crate::admin::version;
@@ -161,7 +163,7 @@ pub(super) async fn apply(
     state: &AdminState,
     about: &About,
     request: [u8; 32],
-secret: Option<&str>,
+    secret: Option<&str>,
     build: impl Fn(&Catalog) -> Result<Value, Problem>,
 ) -> Result<Revision, Problem> {
     // The ledger knows a repeated request by its guard, so this is enough to fetch the first reply.
@@ -179,8 +181,11 @@ secret: Option<&str>,
         catch_up(&*state.consensus).await?;
         let command = next_attempt(state, &repeat, request, &build)?;
         let is_conditional = command.base_revision.is_some();
-let reply = match secret { Some(secret) => submit_with_secret(state, command, secret).await?, None => submit(state, command).await?, };
-match reply {
+        let reply = match secret {
+            Some(secret) => submit_with_secret(state, command, secret).await?,
+            None => submit(state, command).await?,
+        };
+        match reply {
             AdminReply::Conflict { .. } if !is_conditional => {}
             reply => {
                 let (revision, _) = judged(reply)?;

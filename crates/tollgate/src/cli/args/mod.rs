@@ -25,7 +25,10 @@ pub use deploy::{ClusterInit, ConfigCheck, ConfigCommand, Deploy, ProcessKind};
 pub use duration::Overlap;
 pub use explain::Explain;
 pub use ledger::{Accounts, Audit, Usage, WriteOff};
-pub use resources::{Customer, CustomerFields, License, LicenseFields, Plan, PlanFields, ResourceChange, ResourceId, Signup};
+pub use resources::{
+    Customer, CustomerFields, License, LicenseFields, Plan, PlanFields, ResourceChange, ResourceId,
+    Signup,
+};
 pub use seat::{Seat, SeatChange};
 pub use statement::{
     BillingSettings, RecordFormat, Statement, StatementCommand, UsageCommand, UsageExport,
@@ -110,7 +113,8 @@ pub enum Command {
         command: Customer,
     },
     /// Create, show, list or update licenses.
-#[command(alias = "licence")]    License {
+    #[command(alias = "licence")]
+    License {
         /// The subcommand to run.
         #[command(subcommand)]
         command: License,

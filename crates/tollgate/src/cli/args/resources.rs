@@ -251,7 +251,9 @@ pub struct Signup {
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, such as crm_id=42")?;
+    let (key, value) = text
+        .split_once('=')
+        .ok_or("expected KEY=VALUE, such as crm_id=42")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 

@@ -24,11 +24,21 @@ pub async fn run(format: Format, command: &args::Customer) -> Result<(), Failure
             create::<Customer>(format, target, &request).await
         }
         args::Customer::Get(target) => get::<Customer>(format, target).await,
-        args::Customer::List { search, admin } => list::<Customer>(format, admin, &[("q", search.as_deref())]).await,
-        args::Customer::Update { fields, unset, unset_metadata, target } => {
+        args::Customer::List { search, admin } => {
+            list::<Customer>(format, admin, &[("q", search.as_deref())]).await
+        }
+        args::Customer::Update {
+            fields,
+            unset,
+            unset_metadata,
+            target,
+        } => {
             let fields = fields.clone();
             let removed = unset_metadata.iter().map(|key| (key.clone(), None));
-            let set = fields.metadata.into_iter().map(|(key, value)| (key, Some(value)));
+            let set = fields
+                .metadata
+                .into_iter()
+                .map(|(key, value)| (key, Some(value)));
             let patch = CustomerPatch {
                 name: fields.name.map(Some),
                 time_zone: fields.time_zone.map(Some),
@@ -57,6 +67,8 @@ impl Resource for Customer {
 
     fn details(&self) -> Vec<String> {
         let entries = self.metadata.iter();
-        entries.map(|(key, value)| format!("metadata {key}: {value}")).collect()
+        entries
+            .map(|(key, value)| format!("metadata {key}: {value}"))
+            .collect()
     }
 }

@@ -12,7 +12,12 @@ use tollgate_core::time::LedgerTime;
 /// Fails with the node's error message.
 pub async fn run(format: Format, command: &args::License) -> Result<(), Failure> {
     match command {
-        args::License::Create { customer, plan, fields, target } => {
+        args::License::Create {
+            customer,
+            plan,
+            fields,
+            target,
+        } => {
             let fields = fields.clone();
             let request = NewLicense {
                 id: target.id.clone(),
@@ -31,8 +36,16 @@ pub async fn run(format: Format, command: &args::License) -> Result<(), Failure>
             create::<License>(format, target, &request).await
         }
         args::License::Get(target) => get::<License>(format, target).await,
-        args::License::List { customer, admin } => list::<License>(format, admin, &[("customer", customer.as_deref())]).await,
-        args::License::Update { plan, on_switch, fields, unset, target } => {
+        args::License::List { customer, admin } => {
+            list::<License>(format, admin, &[("customer", customer.as_deref())]).await
+        }
+        args::License::Update {
+            plan,
+            on_switch,
+            fields,
+            unset,
+            target,
+        } => {
             let fields = fields.clone();
             let patch = LicensePatch {
                 plan: plan.clone(),
@@ -68,16 +81,30 @@ impl Resource for License {
 
     fn details(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        lines.extend(self.calendar.time_zone.as_ref().map(|zone| format!("time zone: {}", zone.name)));
-        lines.extend(self.calendar.billing_day.map(|day| format!("billing day: {day}")));
+        lines.extend(
+            self.calendar
+                .time_zone
+                .as_ref()
+                .map(|zone| format!("time zone: {}", zone.name)),
+        );
+        lines.extend(
+            self.calendar
+                .billing_day
+                .map(|day| format!("billing day: {day}")),
+        );
         for (limit, stated) in &self.terms.overrides {
             let amount = match &stated.amount {
                 Amount::Quota(units) => format!("quota {}", number(*units)),
-                Amount::Rate(it) => format!("rate {}/h, burst {}", number(it.rate), number(it.burst)),
+                Amount::Rate(it) => {
+                    format!("rate {}/h, burst {}", number(it.rate), number(it.burst))
+                }
                 Amount::Permits(permits) => format!("{} permits", number(*permits)),
             };
             let until = stated.until.map(|at| format!(" until {}", LedgerTime(at)));
-            lines.push(format!("override {limit}: {amount}{}", until.unwrap_or_default()));
+            lines.push(format!(
+                "override {limit}: {amount}{}",
+                until.unwrap_or_default()
+            ));
         }
         lines
     }

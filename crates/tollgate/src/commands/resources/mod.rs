@@ -33,27 +33,57 @@ trait Resource: Serialize + DeserializeOwned {
     fn details(&self) -> Vec<String>;
 }
 
-async fn create<R: Resource>(format: Format, target: &ResourceChange, request: &impl Serialize) -> Result<(), Failure> {
+async fn create<R: Resource>(
+    format: Format,
+    target: &ResourceChange,
+    request: &impl Serialize,
+) -> Result<(), Failure> {
     let client = AdminClient::from_args(&target.admin).await?;
     let path = format!("/admin/v1/{}", R::COLLECTION);
-    let created = send(&client, Method::POST, &path, &target.change, &json!(request)).await?;
+    let created = send(
+        &client,
+        Method::POST,
+        &path,
+        &target.change,
+        &json!(request),
+    )
+    .await?;
     show_one(format, &typed::<R>(created)?)
 }
 
 /// Sends a patch. `unset` names the options whose fields are restored to their defaults.
-async fn update<R: Resource>(format: Format, target: &ResourceChange, patch: &impl Serialize, unset: &[String]) -> Result<(), Failure> {
+async fn update<R: Resource>(
+    format: Format,
+    target: &ResourceChange,
+    patch: &impl Serialize,
+    unset: &[String],
+) -> Result<(), Failure> {
     let mut body = json!(patch);
     for option in unset {
         let field = &mut body[option.replace('-', "_")];
         if !field.is_null() {
-            return Err(Failure::usage(format!("--{option} and --unset {option} contradict each other. Pass only one of them")));
+            return Err(Failure::usage(format!(
+                "--{option} and --unset {option} contradict each other. Pass only one of them"
+            )));
         }
     }
-    if body.as_object().is_some_and(|fields| fields.keys().all(|field| field == "reason")) {
-        return Err(Failure::usage("there is nothing to change. Pass at least one of the options in --help"));
+    if body
+        .as_object()
+        .is_some_and(|fields| fields.keys().all(|field| field == "reason"))
+    {
+        return Err(Failure::usage(
+            "there is nothing to change. Pass at least one of the options in --help",
+        ));
     }
     let client = AdminClient::from_args(&target.admin).await?;
-    let updated = send(&client, Method::PATCH, &path_of::<R>(&target.id), &target.change, &body).await?;
+    let updated = send(
+        &client,
+        Method::PATCH,
+        &path_of::<R>(&target.id),
+        &target.change,
+        &body,
+    )
+    .await?;
     show_one(format, &typed::<R>(updated)?)
 }
 
@@ -62,7 +92,11 @@ async fn get<R: Resource>(format: Format, target: &ResourceId) -> Result<(), Fai
     show_one(format, &client.get::<R>(&path_of::<R>(&target.id)).await?)
 }
 
-async fn list<R: Resource>(format: Format, admin: &Reach, filters: &[(&str, Option<&str>)]) -> Result<(), Failure> {
+async fn list<R: Resource>(
+    format: Format,
+    admin: &Reach,
+    filters: &[(&str, Option<&str>)],
+) -> Result<(), Failure> {
     let client = AdminClient::from_args(admin).await?;
     let path = filtered(&format!("/admin/v1/{}", R::COLLECTION), filters);
     let rows: Vec<R> = typed(pages(&client, &path, R::COLLECTION, PAGE).await?.into())?;

@@ -27,7 +27,11 @@ pub async fn run(format: Format, command: &args::Plan) -> Result<(), Failure> {
         }
         args::Plan::Get(target) => get::<Plan>(format, target).await,
         args::Plan::List { admin } => list::<Plan>(format, admin, &[]).await,
-        args::Plan::Update { fields, unset, target } => {
+        args::Plan::Update {
+            fields,
+            unset,
+            target,
+        } => {
             let fields = fields.clone();
             let patch = PlanPatch {
                 scopes: given(fields.scopes).map(Some),
@@ -47,7 +51,11 @@ impl Resource for Plan {
     const COLUMNS: &[&str] = &["plan", "version", "limits", "seats"];
 
     fn row(&self) -> Vec<String> {
-        let limits: Vec<&str> = self.limits.iter().map(|limit| limit.name.as_str()).collect();
+        let limits: Vec<&str> = self
+            .limits
+            .iter()
+            .map(|limit| limit.name.as_str())
+            .collect();
         vec![
             self.id.clone(),
             self.version.to_string(),
@@ -58,7 +66,10 @@ impl Resource for Plan {
 
     /// The plan as a catalog file states it.
     fn details(&self) -> Vec<String> {
-        let files = self.definition.iter().map(|plan| BTreeMap::from([("plan", [plan])]));
+        let files = self
+            .definition
+            .iter()
+            .map(|plan| BTreeMap::from([("plan", [plan])]));
         let texts = files.filter_map(|file| toml::to_string(&file).ok());
         texts.map(|text| format!("\n{}", text.trim_end())).collect()
     }

@@ -53,5 +53,8 @@ fn describe(done: &SignedUp) -> String {
              tollgate key rotate {key} --overlap 0 --reason 'its secret was lost'"
         ),
     };
-    format!("customer {customer}\nlicense {} on the plan {}\nkey {key}\n{secret}", license.id, license.plan)
+    format!(
+        "customer {customer}\nlicense {} on the plan {}\nkey {key}\n{secret}",
+        license.id, license.plan
+    )
 }
