@@ -9,3 +9,4 @@
 mod access;
 mod dated_reports;
 mod statements;
+mod resources;

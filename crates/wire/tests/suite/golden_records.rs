@@ -415,6 +415,7 @@ fn records_keep_their_bytes_and_digests() {
     let (ledger, mut catalog) = (ledger_records(), catalog_records());
     catalog.extend(crate::golden_licensing::records());
     catalog.extend(crate::golden_credentials::records());
+    catalog.push(crate::golden_resources::record());
     let mut billing = billing_records();
     let [last_use, many_networks, second_event] = key_activity_records();
     billing.extend([last_use, many_networks]);

@@ -5,3 +5,4 @@ mod console;
 mod deploy;
 mod edges;
 mod statements;
+mod resources;

@@ -7,9 +7,14 @@ use std::process::Command;
 #[test]
 fn schemathesis_finds_no_server_error_and_no_broken_contract() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let installed = Command::new(root.join(".ci/install-schemathesis")).output().unwrap();
+    let installed = Command::new(root.join(".ci/install-schemathesis"))
+        .output()
+        .unwrap();
     let errors = String::from_utf8_lossy(&installed.stderr);
-    assert!(installed.status.success(), ".ci/install-schemathesis: {errors}");
+    assert!(
+        installed.status.success(),
+        ".ci/install-schemathesis: {errors}"
+    );
 
     let dev = Dev::start();
     let document = dev.api.get("/openapi.json");
@@ -24,7 +29,10 @@ fn schemathesis_finds_no_server_error_and_no_broken_contract() {
         .arg("run")
         .arg(&file)
         .args(["--url", &format!("http://{}", dev.api.address)])
-        .args(["--header", &format!("Authorization: Bearer {}", dev.api.token)])
+        .args([
+            "--header",
+            &format!("Authorization: Bearer {}", dev.api.token),
+        ])
         .args(["--header", "X-Tollgate-Reason: a test"])
         .env("PYTHONPATH", root.join("target/schemathesis"))
         .env("PYTHONHASHSEED", "0")
@@ -34,9 +42,16 @@ fn schemathesis_finds_no_server_error_and_no_broken_contract() {
         .output()
         .unwrap();
     let report = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&report));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&report)
+    );
 
     // The run proves nothing if its requests were all turned away, or if the token stopped working.
     let customers = dev.api.get("/customers");
-    assert!(customers["customers"].as_array().unwrap().len() > 2, "{customers}");
+    assert!(
+        customers["customers"].as_array().unwrap().len() > 2,
+        "{customers}"
+    );
 }

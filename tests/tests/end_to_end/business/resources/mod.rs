@@ -64,7 +64,9 @@ impl Dev {
     /// Runs a command that changes something.
     fn change(&self, line: &str) -> Said {
         let key = self.api.new_key();
-        self.run(&format!("{line}|--reason|a test|--idempotency-key|{key}|--output|json"))
+        self.run(&format!(
+            "{line}|--reason|a test|--idempotency-key|{key}|--output|json"
+        ))
     }
 }
 
@@ -90,7 +92,11 @@ impl Api {
 
     /// Sends a request until the node is available. `start` is the method and the path below `/admin/v1`.
     fn send_with(&self, start: &str, headers: &str, body: &Value) -> (u16, Value) {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
         let (start, length) = (start.replacen(' ', " /admin/v1", 1), body.len());
         let Self { address, token, .. } = self;
         let request = format!(
@@ -105,7 +111,11 @@ impl Api {
             stream.read_to_string(&mut response).unwrap();
             let (head, body) = response.split_once("\r\n\r\n").unwrap();
             let status: u16 = head.split(' ').nth(1).unwrap().parse().unwrap();
-            assert_eq!(status >= 400, head.contains("application/problem+json"), "{response}");
+            assert_eq!(
+                status >= 400,
+                head.contains("application/problem+json"),
+                "{response}"
+            );
             (status < 503).then(|| (status, serde_json::from_str(body).unwrap()))
         })
     }
