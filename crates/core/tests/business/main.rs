@@ -8,5 +8,5 @@
 
 mod access;
 mod dated_reports;
-mod statements;
 mod resources;
+mod statements;

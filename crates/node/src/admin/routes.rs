@@ -27,7 +27,7 @@ pub(super) fn all() -> Routes {
         .merge(resources::routes())
         .merge(super::statements::routes())
         .merge(super::usage::routes())
-.merge(super::access::routes())
+        .merge(super::access::routes())
         .merge(super::access::routes())
         .layer(middleware::map_response(problem::of_rejection))
 }

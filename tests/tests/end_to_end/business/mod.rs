@@ -4,5 +4,5 @@ mod access;
 mod console;
 mod deploy;
 mod edges;
-mod statements;
 mod resources;
+mod statements;

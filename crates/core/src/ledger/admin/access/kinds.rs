@@ -53,22 +53,24 @@ pub(super) fn of_change(change: &Change) -> ResourceKinds {
 }
 
 fn of_items(items: &[Item]) -> ResourceKinds {
-    let of_item = |item: &Item| match item.view() {
-        ItemView::Plan(_) | ItemView::Meter(_) => Kind::Plans,
-        ItemView::Route(_) | ItemView::NoRoutes => Kind::Routes,
-        ItemView::Customer(..) => Kind::Customers,
-        ItemView::License(_) => Kind::Licenses,
-        ItemView::Key(_) => Kind::Keys,
-        ItemView::Credential(item) => match item {
-            CredentialItem::Provider(_) | CredentialItem::RemoveProvider(_) => {
-                Kind::IdentityProviders
-            }
-            CredentialItem::Caller { .. } | CredentialItem::RemoveCaller(_) => Kind::Keys,
-        },
-        #[allow(unreachable_patterns, reason = "more variants are being added")]
-        _ => Kind::Customers,
+    let of_item = |item: &Item| {
+        Some(match item.view() {
+            ItemView::Plan(_) | ItemView::Meter(_) => Kind::Plans,
+            ItemView::Route(_) | ItemView::NoRoutes => Kind::Routes,
+            ItemView::Customer(..) => Kind::Customers,
+            ItemView::License(_) => Kind::Licenses,
+            ItemView::Key(_) => Kind::Keys,
+            ItemView::Credential(item) => match item {
+                CredentialItem::Provider(_) | CredentialItem::RemoveProvider(_) => {
+                    Kind::IdentityProviders
+                }
+                CredentialItem::Caller { .. } | CredentialItem::RemoveCaller(_) => Kind::Keys,
+            },
+            // Labels come with their customer or key, and a guard changes nothing.
+            ItemView::Resource(_) => return None,
+        })
     };
-    items.iter().map(of_item).collect()
+    items.iter().filter_map(of_item).collect()
 }
 
 /// True if an entry of a diff, such as `plan/pro@2`, may be of this kind.
