@@ -28,7 +28,6 @@ pub(super) fn all() -> Routes {
         .merge(super::statements::routes())
         .merge(super::usage::routes())
         .merge(super::access::routes())
-        .merge(super::access::routes())
         .layer(middleware::map_response(problem::of_rejection))
 }
 
