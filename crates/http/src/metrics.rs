@@ -115,6 +115,17 @@ impl Page {
         self.add(name, help, Samples::Whole(MetricType::Gauge, series));
     }
 
+    /// Adds a gauge with one series for each set of labels.
+    pub fn gauges(
+        &mut self,
+        name: &'static str,
+        help: &'static str,
+        series: impl IntoIterator<Item = (Labels, u64)>,
+    ) {
+        let series = series.into_iter().collect();
+        self.add(name, help, Samples::Whole(MetricType::Gauge, series));
+    }
+
     /// Adds a gauge in seconds. With `None`, the metric is described but has no sample.
     pub fn seconds(&mut self, name: &'static str, help: &'static str, value: Option<Duration>) {
         self.add(name, help, Samples::Seconds(value));

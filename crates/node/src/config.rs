@@ -17,6 +17,8 @@ use tollgate_wire::address::{ADDRESS, is_address};
 use tollgate_wire::identity::{PeerIdentity, Role};
 use tollgate_wire::tls::TlsFiles;
 
+pub use crate::delivery::DeliverySection;
+
 /// Log entries kept behind a snapshot for members that are a little late.
 pub const KEEP_ENTRIES: u64 = 1000;
 
@@ -54,6 +56,9 @@ pub struct ServerConfig {
     /// Storage; the defaults suit a small disk.
     #[serde(default)]
     pub storage: StorageSection,
+    /// Where sinks and webhooks may be.
+    #[serde(default)]
+    pub delivery: DeliverySection,
 }
 
 /// Listening addresses. Port 0 takes a free one.
@@ -332,6 +337,9 @@ impl ServerConfig {
 
     /// Puts a directory before every relative path.
     fn rebase(&mut self, base: &Path) {
+        if let Some(file) = &mut self.delivery.ca_file {
+            *file = base.join(&*file);
+        }
         let Self {
             data_dir,
             tls,

@@ -18,6 +18,7 @@ pub mod base;
 mod billing;
 pub mod cluster;
 pub mod config;
+mod delivery;
 pub mod issuer;
 pub mod machine;
 pub mod raft;

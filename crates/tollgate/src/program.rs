@@ -128,6 +128,10 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
         Command::Accounts(args) => on_runtime(commands::inspect::accounts(cli.output, args)),
         Command::Credit { command } => on_runtime(commands::credit::run(cli.output, command)),
         Command::Events(args) => on_runtime(commands::events::run(cli.output, args)),
+        Command::Sink { command } => on_runtime(commands::delivery::sink(cli.output, command)),
+        Command::Webhook { command } => {
+            on_runtime(commands::delivery::webhook(cli.output, command))
+        }
         Command::WriteOff(args) => on_runtime(commands::write_off::run(cli.output, args)),
         Command::Token { command } => on_runtime(commands::access::token::run(cli.output, command)),
         Command::Change { command } => {

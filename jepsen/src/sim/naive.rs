@@ -185,6 +185,7 @@ impl Naive {
                 | Command::Attendance(_)
                 | Command::HandOver(_)
                 | Command::ManyNetworks(_)
+                | Command::Delivery(_)
                 | Command::SetClusterId(_) => None,
                 Command::Admin(c) => {
                     self.administer(c);

@@ -166,6 +166,11 @@ impl Cluster {
         drop(self.nodes.remove(0));
     }
 
+    /// Ends one node as a crash does. All nodes must be running as [`Self::start_nodes`] left them.
+    pub(crate) fn lose_node_number(&mut self, node: usize) {
+        drop(self.nodes.remove(node - 1));
+    }
+
     /// The logs of the nodes that run.
     pub(crate) fn logs(&self) -> String {
         self.nodes.iter().map(Process::said).collect()

@@ -5,6 +5,7 @@
 //! so a catalog that uses none of this has the digest that it had at cluster version 1.
 
 use super::Catalog;
+use super::expiries::Expiring;
 use super::records::{self, CatalogKey, CatalogRecord};
 use super::standing::LicenseRecord;
 use crate::base::ids::Revision;
@@ -273,10 +274,13 @@ impl Catalog {
         self.licensing
             .ends
             .extend(record.next_end().map(|end| (end, id.clone())));
+        self.expiries
+            .set(&Expiring::License(id.clone()), record.terms.expires);
         put_terms(&mut self.licensing.licenses, id, record);
     }
 
     pub(crate) fn put_key_terms(&mut self, id: &Name, terms: KeyTerms) {
+        self.expiries.set(&Expiring::Key(id.clone()), terms.expires);
         put_terms(&mut self.licensing.keys, id, terms);
     }
 

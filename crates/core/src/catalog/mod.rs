@@ -23,6 +23,7 @@ mod caller;
 mod changes;
 mod copy;
 mod credentials;
+pub mod expiries;
 pub mod file;
 pub mod idempotency;
 mod index;
@@ -92,6 +93,7 @@ pub struct Catalog {
     index: Index,
     changes: ChangeLog,
     credited: overage::CreditedMeters,
+    pub(crate) expiries: expiries::Expiries,
     /// Moves with every change of a record that [`Self::limit`] reads; of this process alone.
     generation: u64,
     /// What the whole catalog counts, where this is a part of it for a trial.
@@ -128,6 +130,7 @@ impl Catalog {
             index: Index::default(),
             changes: ChangeLog::default(),
             credited: overage::CreditedMeters::default(),
+            expiries: expiries::Expiries::new(),
             generation: 0,
             whole: None,
             cluster_version: CLUSTER_VERSION_FIRST,

@@ -2,6 +2,7 @@
 //!
 //! Numbers start at 1 and have no gaps, so a reader keeps the last number that it saw as its cursor.
 //! The oldest events are removed first. The newest is always kept, because it holds the count.
+//! An event that a webhook still needs is kept too, up to [`EVENTS_HELD_MAX`].
 //! Events exist only from cluster version 2 on.
 
 use super::Ledger;
@@ -11,11 +12,14 @@ use crate::base::tagged::Tagged;
 use crate::base::time::{HOUR_MS, LedgerTime};
 use crate::model::account::{AccountId, Environment, Name};
 use crate::model::catalog::Overage;
+use crate::protocol::delivery::DestinationKind;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
-/// The most events that are kept.
+/// The most events that are kept, unless a webhook still needs older ones.
 pub const EVENTS_MAX: usize = 100_000;
+/// The most events that are kept for a webhook that is behind. Events are held in memory.
+pub const EVENTS_HELD_MAX: usize = 250_000;
 /// How long an event is kept: as long as usage records.
 pub const EVENT_RETENTION_MS: u64 = USAGE_RETENTION_HOURS * HOUR_MS;
 /// The percentages of a quota at which an event is recorded.
@@ -72,9 +76,65 @@ pub enum EventKind {
         /// The number of networks that one edge had counted within an hour.
         networks: u32,
     },
+    /// A license expires within a week, or within a day. This and the next three need cluster
+    /// version 3.
+    LicenseExpiring {
+        /// The license's customer.
+        customer: Name,
+        /// The license.
+        license: Name,
+        /// The time of the expiry.
+        expires_ms: LedgerTime,
+    },
+    /// A license has expired.
+    LicenseExpired {
+        /// The license's customer.
+        customer: Name,
+        /// The license.
+        license: Name,
+        /// The time of the expiry.
+        expires_ms: LedgerTime,
+    },
+    /// A key expires within a week, or within a day.
+    KeyExpiring {
+        /// Live or test.
+        environment: Environment,
+        /// The key's customer.
+        customer: Name,
+        /// The key's license.
+        license: Name,
+        /// The key's public id.
+        key: Name,
+        /// The time of the expiry.
+        expires_ms: LedgerTime,
+    },
+    /// A key has expired.
+    KeyExpired {
+        /// Live or test.
+        environment: Environment,
+        /// The key's customer.
+        customer: Name,
+        /// The key's license.
+        license: Name,
+        /// The key's public id.
+        key: Name,
+        /// The time of the expiry.
+        expires_ms: LedgerTime,
+    },
 }
 
 impl EventKind {
+    /// The `type` of each kind of event, as it appears in JSON.
+    pub const TYPES: &[&str] = &[
+        "quota_threshold",
+        "overage_started",
+        "many_networks",
+        "license_expiring",
+        "license_expired",
+        "key_expiring",
+        "key_expired",
+    ];
+
     /// The account that the event is about, if it is about one.
     #[must_use]
     pub fn account(&self) -> Option<&AccountId> {
@@ -82,7 +142,7 @@ impl EventKind {
             Self::QuotaThreshold { account, .. } | Self::OverageStarted { account, .. } => {
                 Some(account)
             }
-            Self::ManyNetworks { .. } => None,
+            _ => None,
         }
     }
 
@@ -90,7 +150,11 @@ impl EventKind {
     #[must_use]
     pub fn customer(&self) -> Option<&str> {
         match self {
-            Self::ManyNetworks { customer, .. } => Some(customer.as_str()),
+            Self::ManyNetworks { customer, .. }
+            | Self::LicenseExpiring { customer, .. }
+            | Self::LicenseExpired { customer, .. }
+            | Self::KeyExpiring { customer, .. }
+            | Self::KeyExpired { customer, .. } => Some(customer.as_str()),
             _ => Some(self.account()?.parts().customer),
         }
     }
@@ -116,16 +180,29 @@ impl Ledger {
     pub(super) fn record_event(&mut self, kind: EventKind) {
         let (number, time) = (self.newest_event().saturating_add(1), self.meta.time);
         self.events.put(number, Tagged(Event { time, kind }));
-        if let Some(oldest) = number.checked_sub(EVENTS_MAX as u64) {
+        let oldest = self.events_after(0).next().map_or(number, |it| it.0);
+        let newer = number.saturating_sub(oldest);
+        if newer >= EVENTS_HELD_MAX as u64 {
+            self.lose_event(oldest);
+            self.events.remove(&oldest);
+        } else if newer >= EVENTS_MAX as u64 && oldest < self.oldest_event_needed() {
             self.events.remove(&oldest);
         }
     }
 
-    /// Removes events that are older than [`EVENT_RETENTION_MS`].
+    /// The number of the oldest event that a webhook needs, or else of the newest event.
+    fn oldest_event_needed(&self) -> u64 {
+        let needed = self.oldest_needed(DestinationKind::Webhook);
+        needed.unwrap_or(u64::MAX).min(self.newest_event())
+    }
+
+    /// Removes events that are older than [`EVENT_RETENTION_MS`], and those beyond [`EVENTS_MAX`]
+    /// that a webhook had held back.
     pub(super) fn retire_events(&mut self) {
         let is_old = |event: &Event| event.time.plus_ms(EVENT_RETENTION_MS) <= self.meta.time;
-        let old: Vec<u64> = (self.events.range(..self.newest_event()))
-            .take_while(|(_, event)| is_old(event))
+        let surplus_through = self.newest_event().saturating_sub(EVENTS_MAX as u64);
+        let old: Vec<u64> = (self.events.range(..self.oldest_event_needed()))
+            .take_while(|(number, event)| is_old(event) || **number <= surplus_through)
             .take(EVENTS_RETIRED_PER_TICK_MAX)
             .map(|(number, _)| *number)
             .collect();

@@ -12,6 +12,8 @@
 //! * [`usage`] holds the records for billing, which are queried by [`period`].
 //! * [`billing`] turns usage into immutable records and statements.
 //! * [`key_activity`] records the last use of each key, and keys that are used from many networks.
+//! * [`delivery`] tracks what sinks and webhooks have received, and [`expiry`] records the events
+//!   about licenses and keys that expire.
 //! * [`seats`] records which users hold the seats of a license.
 //! * [`slots`] records which node issues each slot.
 //! * [`admin`] applies changes to the [`crate::catalog`].
@@ -40,7 +42,9 @@ pub mod cardinality;
 pub mod cluster_id;
 mod created;
 pub mod credits;
+pub mod delivery;
 pub mod events;
+pub mod expiry;
 mod handed_over;
 pub mod key_activity;
 pub mod losses;
@@ -180,6 +184,7 @@ pub struct Ledger {
     lost: Table<AccountId, Tagged<losses::Lost>>,
     credits: credits::Credits,
     events: Table<u64, Tagged<events::Event>>,
+    deliveries: delivery::Deliveries,
     due: Due,
     user_accounts: UserAccountLimit,
     pub(crate) usage: Usage,
@@ -226,6 +231,7 @@ impl Ledger {
             lost: Table::new(records::KIND_LOST),
             credits: credits::Credits::new(),
             events: Table::new(records::KIND_EVENT),
+            deliveries: delivery::Deliveries::new(),
             due: Due::default(),
             user_accounts: UserAccountLimit::default(),
             usage: Usage::new(),
@@ -288,6 +294,8 @@ impl Ledger {
                 self.close_windows();
                 self.retire_credits();
                 self.retire_events();
+                self.give_expiry_notices();
+                self.note_delivery_backlogs();
                 self.forget_handed_over();
                 self.free_expired_seats();
                 self.catalog.pass_ends(self.meta.time, self.meta.index);
@@ -305,6 +313,10 @@ impl Ledger {
             }
             Command::SetClusterId(c) => {
                 self.set_cluster_id(c.id);
+                Reply::Noted
+            }
+            Command::Delivery(c) => {
+                self.note_delivery(c);
                 Reply::Noted
             }
             Command::Seats(c) => Reply::Seats(Tagged(self.claim_seats(&c.asks))),
@@ -468,6 +480,7 @@ impl Ledger {
             self.lost.digest(),
             self.credits.records.digest(),
             self.events.digest(),
+            self.delivery_digest(),
             self.key_activity.many_networks.digest(),
             self.usage.digest(),
             self.billing.digest(),

@@ -11,6 +11,7 @@ use super::admin::access::{AccessKey, AccessRecord};
 use super::billing::stored::{BillingKey, BillingRecord};
 use super::cluster_id::ClusterIdEntry;
 use super::credits::Credit;
+use super::delivery::{DeliveryKey, DeliveryRecord};
 use super::events::Event;
 use super::key_activity::LastSeen;
 use super::losses::Lost;
@@ -182,6 +183,8 @@ pub enum RecordKey {
     Access(AccessKey),
     /// A record of billing, or an entry of its archive.
     Billing(Box<BillingKey>),
+    /// A record about sinks, webhooks or expiry notices.
+    Delivery(DeliveryKey),
 }
 
 /// A record.
@@ -229,6 +232,8 @@ pub enum Record {
     Access(AccessRecord),
     /// See [`RecordKey::Billing`].
     Billing(Box<Tagged<BillingRecord>>),
+    /// See [`RecordKey::Delivery`].
+    Delivery(Box<DeliveryRecord>),
 }
 
 /// Why records make no ledger.
@@ -301,6 +306,7 @@ impl Ledger {
         let credits = self.credits.records.take_dirty().into_iter();
         keys.extend(credits.map(RecordKey::Credit));
         keys.extend(self.events.take_dirty().into_iter().map(RecordKey::Event));
+        keys.extend(self.take_dirty_deliveries().map(RecordKey::Delivery));
         let last_use = self.key_activity.last_use.take_dirty().into_iter();
         keys.extend(last_use.map(RecordKey::LastUse));
         let many_networks = self.key_activity.many_networks.take_dirty().into_iter();
@@ -331,6 +337,9 @@ impl Ledger {
             RecordKey::Lost(id) => self.lost.get(id).cloned().map(Record::Lost),
             RecordKey::Credit(id) => self.credits.records.get(id).cloned().map(Record::Credit),
             RecordKey::Event(number) => self.events.get(number).cloned().map(Record::Event),
+            RecordKey::Delivery(key) => self
+                .delivery_record(key)
+                .map(|it| Record::Delivery(Box::new(it))),
             RecordKey::LastUse(id) => {
                 let last = self.key_activity.last_use.get(id);
                 last.cloned().map(Record::LastUse)
@@ -443,6 +452,10 @@ impl Ledger {
                 .iter()
                 .map(|(k, v)| (RecordKey::Lost(k.clone()), Record::Lost(v.clone()))),
         )
+        .chain(
+            self.delivery_records()
+                .map(|(k, v)| (RecordKey::Delivery(k), Record::Delivery(Box::new(v)))),
+        )
     }
 
     /// A ledger from all its records, in any order. Stops at a meta record of a later version:
@@ -499,6 +512,11 @@ impl Ledger {
                 (RecordKey::Lost(id), Record::Lost(v)) => ledger.lost.put(id, v),
                 (RecordKey::Credit(id), Record::Credit(v)) => ledger.put_credit(id, v.0),
                 (RecordKey::Event(number), Record::Event(v)) => ledger.events.put(number, v),
+                (RecordKey::Delivery(key), Record::Delivery(v)) => {
+                    if !ledger.restore_delivery(key.clone(), *v) {
+                        return Err(RestoreError::Kind(RecordKey::Delivery(key)));
+                    }
+                }
                 (RecordKey::LastUse(id), Record::LastUse(v)) => {
                     ledger.key_activity.last_use.put(id, v);
                 }

@@ -22,6 +22,7 @@ use crate::protocol::access::{AccessChange, AccessReply};
 use crate::protocol::billing::BillingChange;
 use crate::protocol::credentials::KeyChange;
 use crate::protocol::credit::NewCredit;
+use crate::protocol::delivery::DestinationChange;
 use crate::protocol::item::{RestrictedKey, TaggedItem, is_status_of_version_1};
 use crate::protocol::resources::Guard;
 use crate::protocol::seats::SeatId;
@@ -170,6 +171,8 @@ pub enum Change {
     Access(Box<Tagged<AccessChange>>),
     /// Seals usage, closes or corrects a statement, or changes the settings of billing.
     Billing(Box<Tagged<BillingChange>>),
+    /// Creates, changes or deletes a sink or webhook.
+    Destination(Box<Tagged<DestinationChange>>),
 }
 
 impl From<KeyChange> for Change {
@@ -187,6 +190,7 @@ impl Change {
             Self::Apply { items } | Self::Stage { items, .. } => &items[..],
             Self::Access(_) => return (CLUSTER_VERSION_3, "tokens and approvals".to_owned()),
             Self::Billing(_) => return (CLUSTER_VERSION_3, "billing".to_owned()),
+            Self::Destination(change) => return (CLUSTER_VERSION_3, change.id.kind.to_string()),
             Self::AddCredit(_) => return (CLUSTER_VERSION_2, "credit".to_owned()),
             Self::SetLicenseStatus { status, .. } if !is_status_of_version_1(*status) => {
                 return (CLUSTER_VERSION_2, "status".to_owned());
@@ -459,6 +463,7 @@ impl AdminCommand {
                 }
                 _ => ("access", change).hash(&mut hasher),
             },
+            Change::Destination(change) => ("destination", change.as_requested()).hash(&mut hasher),
             Change::RotateKey {
                 key,
                 mac: _,

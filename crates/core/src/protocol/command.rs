@@ -12,6 +12,7 @@ use crate::model::account::{AccountId, Environment, Name};
 use crate::model::catalog::PepperId;
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::cluster_info::ClusterId;
+use crate::protocol::delivery::DeliveryReport;
 use crate::protocol::losses::Losses;
 use crate::protocol::report_date::ReportDate;
 use crate::protocol::seats::{SeatAnswers, SeatAsks};
@@ -66,6 +67,8 @@ pub enum Command {
     Losses(Tagged<Losses>),
     /// An edge's usage, with the time at which it happened. This needs cluster version 3.
     DatedReport(Report, Tagged<ReportDate>),
+    /// The leader has sent items to a sink or webhook. This needs cluster version 3.
+    Delivery(Box<Tagged<DeliveryReport>>),
 }
 
 /// See [`Command::ManyNetworks`].

@@ -11,6 +11,7 @@ pub mod cluster_info;
 pub mod command;
 pub mod credentials;
 pub mod credit;
+pub mod delivery;
 pub mod estimates;
 pub mod item;
 pub mod losses;

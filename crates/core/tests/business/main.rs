@@ -8,5 +8,6 @@
 
 mod access;
 mod dated_reports;
+mod delivery;
 mod resources;
 mod statements;

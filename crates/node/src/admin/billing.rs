@@ -163,7 +163,8 @@ pub(super) async fn events(
     }))
 }
 
-fn event_row(number: u64, event: &Event) -> Value {
+/// An event as `GET /events` and webhooks show it.
+pub(crate) fn event_row(number: u64, event: &Event) -> Value {
     let mut row = json!(event.kind);
     row["number"] = json!(number);
     row["time_ms"] = json!(event.time);

@@ -21,6 +21,7 @@ pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> Page {
     storage(&mut page, &state);
     ledger(&mut page, &state);
     issuer(&mut page, &state);
+    super::delivery::add_metrics(&mut page, &state);
     let serving = state.serving.borrow().clone();
     page.gauge(
         "tollgate_serving",

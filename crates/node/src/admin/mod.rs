@@ -18,6 +18,7 @@ mod changes;
 mod connection;
 mod console;
 mod credentials;
+mod delivery;
 mod keys;
 mod listings;
 mod lost;
@@ -36,6 +37,8 @@ mod usage;
 mod usage_totals;
 mod version;
 mod write_off;
+
+pub(crate) use billing::event_row;
 
 use crate::base::fatal::Fatal;
 use crate::base::pepper::Pepper;

@@ -28,6 +28,7 @@ pub(super) fn all() -> Routes {
         .merge(super::statements::routes())
         .merge(super::usage::routes())
         .merge(super::access::routes())
+        .merge(super::delivery::routes())
         .layer(middleware::map_response(problem::of_rejection))
 }
 

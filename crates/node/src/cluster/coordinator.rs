@@ -270,7 +270,11 @@ impl Coordinator {
             look_for_surplus(now, &mut state, &live, &ledger);
         }
         let since_tick = now.since_ms(state.ticked_at);
-        let ends = [ledger.catalog().next_end(), ledger.next_seat_expiry()];
+        let ends = [
+            ledger.catalog().next_end(),
+            ledger.next_seat_expiry(),
+            ledger.next_expiry_notice(),
+        ];
         let has_ended = since_tick >= TICK_ENDED_MS
             && ends.into_iter().flatten().min().is_some_and(|end| {
                 end <= state.clock.read(now, clock::wall(), &standing.voters).time

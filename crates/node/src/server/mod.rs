@@ -311,6 +311,12 @@ impl Server {
                 "the task that detects this node's removal",
                 Box::pin(removal),
             );
+            let delivering =
+                crate::delivery::run(state.clone(), config.delivery.clone(), fatal.clone());
+            spawn(
+                "the task that sends to sinks and webhooks",
+                Box::pin(delivering),
+            );
             let renewed = tls.clone();
             let stops = fatal.clone();
             let renewing = async move {

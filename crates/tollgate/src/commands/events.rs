@@ -1,5 +1,5 @@
-//! `tollgate events`: lists the thresholds that quotas have reached, the starts of overage, and keys
-//! that are used from many networks.
+//! `tollgate events`: lists the thresholds that quotas have reached, the starts of overage, expiries,
+//! and keys that are used from many networks.
 
 use crate::admin::client::AdminClient;
 use crate::admin::responses;
@@ -49,6 +49,7 @@ fn to_table(events: &[Value]) -> String {
     let rows = events.iter().map(|event| {
         let word = |field: &str| event[field].as_str().unwrap_or("-");
         let units = |field: &str| event[field].as_u64().map_or("-".to_owned(), number);
+        let expires = LedgerTime(event["expires_ms"].as_u64().unwrap_or(0));
         let what = match word("type") {
             "quota_threshold" => format!("{}% of the quota", event["percent"]),
             "overage_started" => format!("overage started ({})", word("overage")),
@@ -58,6 +59,10 @@ fn to_table(events: &[Value]) -> String {
                 word("license"),
                 units("networks")
             ),
+            "license_expiring" => format!("license {} expires at {expires}", word("license")),
+            "license_expired" => format!("license {} expired", word("license")),
+            "key_expiring" => format!("key {} expires at {expires}", word("key")),
+            "key_expired" => format!("key {} expired", word("key")),
             other => other.to_owned(),
         };
         vec![

@@ -9,6 +9,7 @@ pub mod certs;
 mod change;
 pub mod cluster;
 pub mod credit;
+pub mod delivery;
 pub mod demo;
 pub mod deploy;
 pub mod dev;

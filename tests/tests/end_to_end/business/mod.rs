@@ -2,7 +2,10 @@
 
 mod access;
 mod console;
+mod delivery;
 mod deploy;
 mod edges;
+mod receiver;
 mod resources;
 mod statements;
+mod story;

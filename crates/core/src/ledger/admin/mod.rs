@@ -14,6 +14,7 @@ pub mod access;
 mod audit;
 mod billing;
 mod credits;
+mod destinations;
 mod import;
 mod keys;
 mod seats;
@@ -227,6 +228,7 @@ fn execute(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
             }
         },
         Change::Billing(change) => billing::apply(ledger, command, change),
+        Change::Destination(change) => destinations::apply(ledger, command, change),
         Change::AssignSeat(id) => seats::assign(ledger, command, id),
         Change::ReleaseSeat(id) => seats::release(ledger, command, id),
         Change::RevokeKey { key } => keys::revoke(ledger, command, key),

@@ -9,6 +9,7 @@ use super::statement::{Line, Statement};
 use super::{DAY_MS, Head};
 use crate::base::time::LedgerTime;
 use crate::ledger::Ledger;
+use crate::protocol::delivery::DestinationKind;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -112,7 +113,7 @@ impl Ledger {
     /// The number of the oldest entry that a sink still needs. Retention never deletes it.
     #[must_use]
     pub fn archive_hold(&self) -> Option<u64> {
-        None
+        self.oldest_needed(DestinationKind::Sink)
     }
 
     /// Appends entries, which get consecutive numbers.

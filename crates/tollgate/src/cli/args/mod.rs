@@ -7,6 +7,7 @@ mod billing;
 mod catalog;
 mod cluster;
 mod connection;
+mod delivery;
 mod deploy;
 mod duration;
 mod explain;
@@ -21,6 +22,9 @@ pub use billing::{Credit, Events};
 pub use catalog::{Apply, Export, Import, Key, KeyImport, Keys};
 pub use cluster::{Certs, Cluster, Config, DAYS_MAX, Demo, NewNode, Node, Server, Status};
 pub use connection::{Admin, Change, Reach};
+pub use delivery::{
+    Destination, DestinationChange, Selection, Sink, SinkSettings, Webhook, WebhookSettings,
+};
 pub use deploy::{ClusterInit, ConfigCheck, ConfigCommand, Deploy, ProcessKind};
 pub use duration::Overlap;
 pub use explain::Explain;
@@ -174,8 +178,20 @@ pub enum Command {
         #[command(subcommand)]
         command: Credit,
     },
-    /// Show when quotas reached 50, 80 and 100%, overage started, or a key may have leaked.
+    /// Show events: quota thresholds, overage, expiries, and keys that may have leaked.
     Events(Events),
+    /// Push usage to a billing system, as CloudEvents or as Stripe's meter events.
+    Sink {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: Sink,
+    },
+    /// Send events to your own endpoints, as signed webhooks.
+    Webhook {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: Webhook,
+    },
     /// Release outstanding units that were stranded by the crash of an edge or a node.
     ///
     /// `--lost` writes off everything that `accounts --lost` shows.

@@ -75,6 +75,7 @@ impl DevNode {
             "member": [{ "node": 1, "quic": quic }],
             "tls": tls_files(&tls, "node-1")?,
             "pepper": { "file": text(&tls.join(certs::PEPPER))? },
+            "delivery": { "allow_networks": ["127.0.0.0/8", "::1"] },
         });
         let started = Server::start(serde_json::from_value(config).map_err(Failure::failed)?).await;
         let server = started.map_err(|error| match error {

@@ -26,6 +26,7 @@ pub(super) fn of_change(change: &Change) -> ResourceKinds {
         },
         Change::SetLicenseStatus { .. } => Some(Kind::Licenses),
         Change::AssignSeat(_) | Change::ReleaseSeat(_) => Some(Kind::Seats),
+        Change::Destination(_) => Some(Kind::Delivery),
         Change::AddCredit(_) => Some(Kind::Credits),
         Change::Billing(change) => match change.0 {
             // Sealing only does early what would happen within the hour.
@@ -80,6 +81,7 @@ fn of_items(items: &[Item]) -> ResourceKinds {
 pub(super) fn may_be(resource: &str, kind: Kind) -> bool {
     match resource.split('/').next() {
         Some("plan" | "meter") => kind == Kind::Plans,
+        Some("sink" | "webhook") => kind == Kind::Delivery,
         Some("route") => kind == Kind::Routes,
         Some("customer") => kind == Kind::Customers,
         Some("license") => kind == Kind::Licenses,

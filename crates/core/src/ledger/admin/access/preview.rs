@@ -16,6 +16,7 @@ use crate::protocol::access::AccessChange;
 use crate::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use crate::protocol::audit::Action;
 use crate::protocol::credentials::{ImportedKey, KeyChange};
+use crate::protocol::delivery::DestinationChange;
 use crate::protocol::seats::SeatId;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -55,6 +56,7 @@ pub(super) fn preview(ledger: &Ledger, command: &AdminCommand, time: LedgerTime)
             let (resource, before, after) = billing::preview(ledger, command, change)?;
             Ok(vec![entry(resource, before, Some(after))])
         }
+        Change::Destination(change) => destination(ledger, command, change, time),
         Change::AssignSeat(id) => assign_seat(ledger, id),
         Change::ReleaseSeat(id) => match ledger.seat(id) {
             Some(seat) => {
@@ -97,11 +99,15 @@ fn try_on_copy(
     named: &[Item],
 ) -> Preview {
     let mut copy = ledger.bare_copy();
-    copy.keeps_long_audit_values = true;
-    copy.meta.time = time;
     for item in named {
         ledger.catalog.copy_named(item, &mut copy.catalog);
     }
+    run_on(copy, command, time)
+}
+
+fn run_on(mut copy: Ledger, command: &AdminCommand, time: LedgerTime) -> Preview {
+    copy.keeps_long_audit_values = true;
+    copy.meta.time = time;
     let reply = execute(&mut copy, command);
     let entries = copy.take_audit().into_iter();
     let diff: Vec<_> = entries
@@ -164,6 +170,18 @@ fn import(ledger: &Ledger, keys: &[ImportedKey]) -> Preview {
         entry(format!("key/imported/{fingerprint}"), None, Some(after))
     };
     Ok(plan.new.iter().map(of_key).collect())
+}
+
+/// Runs the change on a copy of the destination and its rejections.
+fn destination(
+    ledger: &Ledger,
+    command: &AdminCommand,
+    change: &DestinationChange,
+    time: LedgerTime,
+) -> Preview {
+    let mut copy = ledger.bare_copy();
+    ledger.copy_destination(&change.id, &mut copy);
+    run_on(copy, command, time)
 }
 
 fn assign_seat(ledger: &Ledger, id: &SeatId) -> Preview {

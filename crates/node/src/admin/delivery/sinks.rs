@@ -1,0 +1,356 @@
+//! `/sinks`: the billing systems that usage records are pushed to.
+
+use super::{
+    Changed, Page, RejectedPage, change, change_rejected, checked_url, delete, destination_id,
+    find, list, list_rejected, seal, status,
+};
+use crate::admin::AdminState;
+use crate::admin::changes::{About, catch_up, name, read};
+use crate::admin::problem::{self, Problem};
+use crate::admin::roles::{self, Caller};
+use crate::admin::routes::{Routes, only};
+use crate::delivery::{BATCH_SIZE_MAX, batch_size, customer_field};
+use axum::body::Body;
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tollgate_api::delivery::{
+    CreateSink, DeleteDestination, DeliverySecret, DestinationChanged, RejectedDeliveryList,
+    SelectRejected, Sink, SinkFormat, SinkList, SinkStart, UpdateSink,
+};
+use tollgate_core::account::Name;
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::delivery::{Destination, Progress};
+use tollgate_core::protocol::delivery::{
+    DestinationAction, DestinationId, DestinationKind, Format, NewSecret, Settings,
+};
+use tollgate_core::terms::METERS_MAX;
+use utoipa_axum::routes;
+
+/// The longest bearer token, in bytes.
+const SECRET_BYTES_MAX: usize = 8192;
+/// The longest event name or metadata field, in bytes. It is Stripe's limit for event names.
+const WORD_BYTES_MAX: usize = 100;
+const KIND: DestinationKind = DestinationKind::Sink;
+
+pub(super) fn routes() -> Routes {
+    let reading = Routes::new()
+        .routes(routes!(list_sinks))
+        .routes(routes!(get_sink))
+        .routes(routes!(list_sink_rejections));
+    let changing = Routes::new()
+        .routes(routes!(create_sink))
+        .routes(routes!(update_sink, delete_sink))
+        .routes(routes!(retry_sink_rejections))
+        .routes(routes!(discard_sink_rejections));
+    only(roles::READING, reading).merge(only(roles::BALANCES, changing))
+}
+
+/// List sinks
+#[utoipa::path(
+    get, path = "/admin/v1/sinks", tag = "sinks", params(Page),
+    responses((status = 200, description = "A page of sinks.", body = SinkList))
+)]
+async fn list_sinks(
+    State(state): State<Arc<AdminState>>,
+    Query(page): Query<Page>,
+) -> Result<Json<SinkList>, Problem> {
+    let (sinks, next) = list(&state, KIND, &page, show)?;
+    Ok(Json(SinkList { sinks, next }))
+}
+
+/// Get a sink, with its lag and its last error
+#[utoipa::path(
+    get, path = "/admin/v1/sinks/{id}", tag = "sinks",
+    params(("id" = String, Path, description = "The sink's id.")),
+    responses((status = 200, description = "The sink.", body = Sink))
+)]
+async fn get_sink(
+    State(state): State<Arc<AdminState>>,
+    Path(id): Path<String>,
+) -> Result<Json<Sink>, Problem> {
+    find(&state, &destination_id(KIND, &id)?, show)
+        .await
+        .map(Json)
+}
+
+/// List the records that a sink has rejected
+#[utoipa::path(
+    get, path = "/admin/v1/sinks/{id}/rejected", tag = "sinks",
+    params(("id" = String, Path, description = "The sink's id."), RejectedPage),
+    responses((status = 200, description = "A page of records.", body = RejectedDeliveryList))
+)]
+async fn list_sink_rejections(
+    State(state): State<Arc<AdminState>>,
+    Path(id): Path<String>,
+    Query(page): Query<RejectedPage>,
+) -> Result<Json<RejectedDeliveryList>, Problem> {
+    list_rejected(&state, &destination_id(KIND, &id)?, &page).await
+}
+
+/// Create a sink
+#[utoipa::path(
+    post, path = "/admin/v1/sinks", tag = "sinks", request_body = CreateSink,
+    responses((status = 201, description = "The sink was created.", body = DestinationChanged))
+)]
+async fn create_sink(
+    State(state): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(StatusCode, Changed), Problem> {
+    let request: CreateSink = read(body).await?;
+    let about = About::new(&caller, &headers, request.reason)?;
+    let id = destination_id(KIND, &request.id)?;
+    let fields = UpdateSink {
+        url: Some(request.url),
+        secret: None,
+        meters: request.meters,
+        batch_size: request.batch_size,
+        customer_field: request.customer_field,
+        event_names: request.event_names,
+        skip_unmapped: request.skip_unmapped,
+        paused: request.paused,
+        reason: None,
+    };
+    let action = DestinationAction::Create {
+        format: match request.format {
+            SinkFormat::CloudEvents => Format::CloudEvents,
+            SinkFormat::Stripe => Format::Stripe,
+        },
+        settings: settings(&state, fields).await?,
+        secret: token(&state, &id, request.secret)?,
+        from_oldest: request.from == Some(SinkStart::Oldest),
+    };
+    Ok((
+        StatusCode::CREATED,
+        change(&state, &about, &id, action).await?,
+    ))
+}
+
+/// Change, pause or resume a sink
+#[utoipa::path(
+    patch, path = "/admin/v1/sinks/{id}", tag = "sinks", request_body = UpdateSink,
+    params(("id" = String, Path, description = "The sink's id.")),
+    responses((status = 200, description = "The change was made.", body = DestinationChanged))
+)]
+async fn update_sink(
+    State(state): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Changed, Problem> {
+    let id = destination_id(KIND, &id)?;
+    let mut request: UpdateSink = read(body).await?;
+    let about = About::new(&caller, &headers, request.reason.take())?;
+    let action = DestinationAction::Update {
+        secret: token(&state, &id, request.secret.take())?,
+        settings: settings(&state, request).await?,
+    };
+    change(&state, &about, &id, action).await
+}
+
+/// Delete a sink, with the records that it has not received
+#[utoipa::path(
+    delete, path = "/admin/v1/sinks/{id}", tag = "sinks", request_body = Option<DeleteDestination>,
+    params(("id" = String, Path, description = "The sink's id.")),
+    responses((status = 200, description = "The change was made.", body = DestinationChanged))
+)]
+async fn delete_sink(
+    State(state): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Changed, Problem> {
+    let id = destination_id(KIND, &id)?;
+    delete(&state, (&caller, &headers), &id, body).await
+}
+
+/// Send rejected records again
+#[utoipa::path(
+    post, path = "/admin/v1/sinks/{id}/retry", tag = "sinks", request_body = SelectRejected,
+    params(("id" = String, Path, description = "The sink's id.")),
+    responses((status = 200, description = "The change was made.", body = DestinationChanged))
+)]
+async fn retry_sink_rejections(
+    State(state): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Changed, Problem> {
+    let id = destination_id(KIND, &id)?;
+    change_rejected(
+        &state,
+        (&caller, &headers),
+        &id,
+        body,
+        DestinationAction::Retry,
+    )
+    .await
+}
+
+/// Give up on rejected records
+#[utoipa::path(
+    post, path = "/admin/v1/sinks/{id}/discard", tag = "sinks", request_body = SelectRejected,
+    params(("id" = String, Path, description = "The sink's id.")),
+    responses((status = 200, description = "The change was made.", body = DestinationChanged))
+)]
+async fn discard_sink_rejections(
+    State(state): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Changed, Problem> {
+    let id = destination_id(KIND, &id)?;
+    change_rejected(
+        &state,
+        (&caller, &headers),
+        &id,
+        body,
+        DestinationAction::Discard,
+    )
+    .await
+}
+
+fn token(
+    state: &AdminState,
+    id: &DestinationId,
+    secret: Option<DeliverySecret>,
+) -> Result<Option<NewSecret>, Problem> {
+    let Some(DeliverySecret(secret)) = secret else {
+        return Ok(None);
+    };
+    let fits_a_header = secret.bytes().all(|byte| byte.is_ascii_graphic());
+    if !fits_a_header || !(1..=SECRET_BYTES_MAX).contains(&secret.len()) {
+        return Err(problem::malformed(format!(
+            "`secret`: expected 1 to {SECRET_BYTES_MAX} printable ASCII characters without spaces"
+        )));
+    }
+    seal(state, id, &secret).map(Some)
+}
+
+async fn settings(state: &AdminState, fields: UpdateSink) -> Result<Settings, Problem> {
+    let is_invalid = |size: &u32| !(1..=BATCH_SIZE_MAX).contains(size);
+    if let Some(size) = fields.batch_size.filter(is_invalid) {
+        let expected = format!("1 to {BATCH_SIZE_MAX}");
+        return Err(problem::field("batch_size", &size.to_string(), &expected));
+    }
+    let meters = fields.meters.map(|meters| {
+        let names = meters.iter().map(|meter| name("meters", meter));
+        names.collect::<Result<BTreeSet<_>, _>>()
+    });
+    let event_names = fields.event_names.map(|names| {
+        let pair = |(meter, event): (String, String)| {
+            Ok((name("event_names", &meter)?, word("event_names", event)?))
+        };
+        names
+            .into_iter()
+            .map(pair)
+            .collect::<Result<BTreeMap<_, _>, Problem>>()
+    });
+    let (meters, event_names) = (meters.transpose()?, event_names.transpose()?);
+    require_meters(state, "meters", meters.iter().flatten().collect()).await?;
+    require_meters(
+        state,
+        "event_names",
+        event_names.iter().flat_map(BTreeMap::keys).collect(),
+    )
+    .await?;
+    let customer_field = fields.customer_field.map(|it| word("customer_field", it));
+    Ok(Settings {
+        url: checked_url(fields.url)?,
+        meters,
+        events: None,
+        batch_size: fields.batch_size,
+        customer_field: customer_field.transpose()?,
+        event_names,
+        skip_unmapped: fields.skip_unmapped,
+        paused: fields.paused,
+    })
+}
+
+/// Rejects a meter that the catalog does not know, because a misspelled one would silently keep usage
+/// from being billed.
+async fn require_meters(
+    state: &AdminState,
+    field: &str,
+    meters: Vec<&Name>,
+) -> Result<(), Problem> {
+    if meters.len() > METERS_MAX {
+        return Err(problem::malformed(format!(
+            "`{field}`: expected at most {METERS_MAX} meters"
+        )));
+    }
+    let unknown = || {
+        let ledger = state.ledger.read();
+        let catalog = ledger.catalog();
+        // Plans of cluster version 1 count on meters that are not declared.
+        let is_in_a_plan = |meter: &Name| {
+            catalog
+                .plans()
+                .any(|plan| plan.limits.iter().any(|limit| limit.meter == *meter))
+        };
+        meters
+            .iter()
+            .find(|meter| !catalog.has_meter(meter.as_str()) && !is_in_a_plan(meter))
+    };
+    if unknown().is_some() {
+        catch_up(&*state.consensus).await?;
+    }
+    unknown().map_or(Ok(()), |meter| {
+        Err(problem::field(
+            field,
+            meter.as_str(),
+            "a meter of the catalog",
+        ))
+    })
+}
+
+fn word(field: &str, text: String) -> Result<String, Problem> {
+    if !(1..=WORD_BYTES_MAX).contains(&text.len()) || text.chars().any(char::is_control) {
+        return Err(problem::malformed(format!(
+            "`{field}`: expected 1 to {WORD_BYTES_MAX} bytes without control characters"
+        )));
+    }
+    Ok(text)
+}
+
+fn show(
+    ledger: &Ledger,
+    id: &DestinationId,
+    destination: &Destination,
+    progress: &Progress,
+) -> Sink {
+    let (settings, is_stripe) = (&destination.settings, destination.format == Format::Stripe);
+    let event_names = settings.event_names.iter().flatten();
+    Sink {
+        id: id.name.to_string(),
+        url: settings.url.clone().unwrap_or_default(),
+        format: if is_stripe {
+            SinkFormat::Stripe
+        } else {
+            SinkFormat::CloudEvents
+        },
+        has_secret: destination.secret.is_some(),
+        meters: settings
+            .meters
+            .iter()
+            .flatten()
+            .map(Name::to_string)
+            .collect(),
+        batch_size: batch_size(destination),
+        customer_field: is_stripe.then(|| customer_field(settings).to_owned()),
+        event_names: event_names
+            .map(|(meter, name)| (meter.to_string(), name.clone()))
+            .collect(),
+        skip_unmapped: settings.skip_unmapped == Some(true),
+        status: status(ledger, id, destination, progress),
+    }
+}

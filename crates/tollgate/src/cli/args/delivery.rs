@@ -1,0 +1,202 @@
+//! Options of `sink` and `webhook`.
+
+use super::{Change, Reach};
+use clap::{Args, Subcommand};
+use std::path::PathBuf;
+
+/// The subcommands of `sink`.
+#[derive(Debug, Subcommand)]
+pub enum Sink {
+    /// Start pushing usage to a billing system. The usage of test keys is never pushed.
+    Create {
+        /// The URL that records are posted to.
+        #[arg(long)]
+        url: String,
+        /// The format that the receiver expects.
+        #[arg(long, value_parser = ["cloudevents", "stripe"])]
+        format: String,
+        /// Start with the next record that is sealed, or with the oldest one that is kept.
+        #[arg(long, value_parser = ["now", "oldest"], default_value = "now")]
+        from: String,
+        /// Create the sink without sending anything yet.
+        #[arg(long)]
+        paused: bool,
+        /// The other settings.
+        #[command(flatten)]
+        settings: SinkSettings,
+    },
+    /// Change the settings that are named, and keep the others.
+    Update {
+        /// A new URL. If the sink has a secret, it must be given again.
+        #[arg(long)]
+        url: Option<String>,
+        /// Send the usage of all meters again, after --meters had narrowed them.
+        #[arg(long, conflicts_with = "meters")]
+        all_meters: bool,
+        /// The other settings.
+        #[command(flatten)]
+        settings: SinkSettings,
+    },
+    /// The subcommands that webhooks have too.
+    #[command(flatten)]
+    Common(Destination),
+}
+
+/// The options of both `sink create` and `sink update`.
+#[derive(Debug, Args)]
+pub struct SinkSettings {
+    /// The sink's id.
+    pub id: String,
+    /// A file that holds the bearer token or Stripe key, or - for standard input.
+    #[arg(long, value_name = "FILE")]
+    pub secret_file: Option<PathBuf>,
+    /// Send only the usage of these meters.
+    #[arg(long, value_delimiter = ',')]
+    pub meters: Option<Vec<String>>,
+    /// CloudEvents: the most events in one request, from 1 to 500. A new sink has 100.
+    #[arg(long)]
+    pub batch_size: Option<u32>,
+    /// Stripe: the field of a customer's metadata that holds its Stripe id. A new sink has
+    /// stripe_customer_id.
+    #[arg(long, value_name = "FIELD")]
+    pub customer_field: Option<String>,
+    /// Stripe: the event names of meters. A meter that is not listed is sent under its own id.
+    #[arg(long, value_name = "METER=NAME", value_delimiter = ',', value_parser = pair)]
+    pub event_names: Option<Vec<(String, String)>>,
+    /// Stripe: skip the usage of customers without a Stripe id, instead of listing it as rejected.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    pub skip_unmapped: Option<bool>,
+    /// The reason, idempotency key and base revision.
+    #[command(flatten)]
+    pub change: Change,
+    /// The connection to the admin API.
+    #[command(flatten)]
+    pub admin: Reach,
+}
+
+fn pair(text: &str) -> Result<(String, String), &'static str> {
+    let (meter, name) = text
+        .split_once('=')
+        .ok_or("expected METER=NAME, such as requests=api_calls")?;
+    Ok((meter.to_owned(), name.to_owned()))
+}
+
+/// The subcommands of `webhook`.
+#[derive(Debug, Subcommand)]
+pub enum Webhook {
+    /// Start sending events to an endpoint, and print the secret that they are signed with.
+    Create {
+        /// The URL that events are posted to.
+        #[arg(long)]
+        url: String,
+        /// Create the webhook without sending anything yet.
+        #[arg(long)]
+        paused: bool,
+        /// The other settings.
+        #[command(flatten)]
+        settings: WebhookSettings,
+    },
+    /// Change the settings that are named, and keep the others.
+    Update {
+        /// A new URL.
+        #[arg(long)]
+        url: Option<String>,
+        /// Send all types of events again, after --events had narrowed them.
+        #[arg(long, conflicts_with = "events")]
+        all_events: bool,
+        /// Generate and print a new secret. The previous one also signs for another 24 hours.
+        #[arg(long, conflicts_with = "secret_file")]
+        rotate_secret: bool,
+        /// The other settings.
+        #[command(flatten)]
+        settings: WebhookSettings,
+    },
+    /// The subcommands that sinks have too.
+    #[command(flatten)]
+    Common(Destination),
+}
+
+/// The options of both `webhook create` and `webhook update`.
+#[derive(Debug, Args)]
+pub struct WebhookSettings {
+    /// The webhook's id.
+    pub id: String,
+    /// Send only these types of events, such as quota_threshold,overage_started.
+    #[arg(long, value_delimiter = ',')]
+    pub events: Option<Vec<String>>,
+    /// A file that holds your own signing secret, or - for standard input. The secret is whsec_
+    /// followed by 24 to 64 bytes in Base64.
+    #[arg(long, value_name = "FILE")]
+    pub secret_file: Option<PathBuf>,
+    /// The reason, idempotency key and base revision.
+    #[command(flatten)]
+    pub change: Change,
+    /// The connection to the admin API.
+    #[command(flatten)]
+    pub admin: Reach,
+}
+
+/// The subcommands that `sink` and `webhook` have in common.
+#[derive(Debug, Subcommand)]
+pub enum Destination {
+    /// List them, with their lag and their last errors.
+    List {
+        /// The connection to the admin API.
+        #[command(flatten)]
+        admin: Reach,
+    },
+    /// Show the settings and the progress of one.
+    Get {
+        /// Its id.
+        id: String,
+        /// The connection to the admin API.
+        #[command(flatten)]
+        admin: Reach,
+    },
+    /// Stop sending. What is not delivered is kept.
+    Pause(DestinationChange),
+    /// Continue sending from where it was paused.
+    Resume(DestinationChange),
+    /// Delete one. What it has not received yet is never sent.
+    Delete(DestinationChange),
+    /// List what was rejected and set aside, with the reasons.
+    Rejected {
+        /// The id of the sink or webhook.
+        id: String,
+        /// The connection to the admin API.
+        #[command(flatten)]
+        admin: Reach,
+    },
+    /// Send again what was rejected.
+    Retry(Selection),
+    /// Give up on what was rejected. The audit log records the numbers.
+    Discard(Selection),
+}
+
+/// The options of a change that needs nothing but an id.
+#[derive(Debug, Args)]
+pub struct DestinationChange {
+    /// The id of the sink or webhook.
+    pub id: String,
+    /// The reason, idempotency key and base revision.
+    #[command(flatten)]
+    pub change: Change,
+    /// The connection to the admin API.
+    #[command(flatten)]
+    pub admin: Reach,
+}
+
+/// The options of `retry` and `discard`.
+#[derive(Debug, Args)]
+pub struct Selection {
+    /// The sink or webhook.
+    #[command(flatten)]
+    pub destination: DestinationChange,
+    /// The numbers that `rejected` shows.
+    #[arg(long, value_delimiter = ',', required_unless_present = "all")]
+    pub numbers: Option<Vec<u64>>,
+    /// Select everything that was rejected.
+    #[arg(long, conflicts_with = "numbers")]
+    pub all: bool,
+}
