@@ -15,6 +15,9 @@ use tollgate_core::protocol::access::{
     AccessChange, AccessReply, AdminRole, NewToken, ResourceKind as Kind,
 };
 use tollgate_core::protocol::credentials::KeyChange;
+use tollgate_core::protocol::delivery::{
+    DestinationAction, DestinationChange, DestinationId, DestinationKind, Format, Settings,
+};
 use tollgate_core::tagged::Tagged;
 use tollgate_core::time::LedgerTime;
 use tollgate_core::version::CLUSTER_VERSION_3;
@@ -303,6 +306,37 @@ fn an_invalid_change_is_refused_at_once_and_a_credit_is_added_when_it_is_approve
     let audit = world.ledger.take_audit();
     let credits = audit.iter().filter(|it| it.resource.starts_with("credit/"));
     assert_eq!(credits.count(), 2);
+}
+
+#[test]
+fn a_sink_is_created_and_deleted_only_with_approval() {
+    let mut world = World::new(&[Kind::Delivery]);
+    let id = DestinationId {
+        kind: DestinationKind::Sink,
+        name: name("billing"),
+    };
+    let change = |action| DestinationChange {
+        id: id.clone(),
+        action,
+    };
+    let create = DestinationAction::Create {
+        format: Format::CloudEvents,
+        settings: Settings {
+            url: Some("https://billing.example/in".into()),
+            ..Settings::default()
+        },
+        secret: None,
+        from_oldest: false,
+    };
+    let created = pending(world.send("ann", change(create)));
+    assert!(world.ledger.destination(&id).is_none());
+    assert_done(&world.approve("bob", created));
+    let retried = world.send("ann", change(DestinationAction::Retry(None)));
+    assert_says(&retried, "Unchanged");
+    let deleted = pending(world.send("ann", change(DestinationAction::Delete)));
+    assert!(world.ledger.destination(&id).is_some());
+    assert_done(&world.approve("bob", deleted));
+    assert!(world.ledger.destination(&id).is_none());
 }
 
 #[test]

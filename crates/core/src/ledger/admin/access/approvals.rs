@@ -79,7 +79,8 @@ fn request(
     let is_same = |it: &&ChangeRequest| {
         it.is_pending(now)
             && (&it.author, it.fingerprint) == (&request.author, request.fingerprint)
-            && it.diff_sha256 == request.diff_sha256
+            && preview::preview(ledger, command, it.created)
+                .is_ok_and(|diff| preview::sha256(&diff) == it.diff_sha256)
     };
     if let Some(earlier) = ledger.change_requests().find(is_same) {
         return Some(pending(earlier));

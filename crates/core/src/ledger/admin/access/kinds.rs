@@ -7,6 +7,7 @@ use crate::protocol::access::{AccessChange, ResourceKind as Kind, ResourceKinds}
 use crate::protocol::admin::{Change, Item};
 use crate::protocol::billing::BillingChange;
 use crate::protocol::credentials::{CredentialItem, KeyChange};
+use crate::protocol::delivery::DestinationAction;
 use crate::protocol::item::ItemView;
 
 /// The kinds of resource that a change may touch. A change with none never needs approval.
@@ -26,12 +27,21 @@ pub(super) fn of_change(change: &Change) -> ResourceKinds {
         },
         Change::SetLicenseStatus { .. } => Some(Kind::Licenses),
         Change::AssignSeat(_) | Change::ReleaseSeat(_) => Some(Kind::Seats),
-        Change::Destination(_) => Some(Kind::Delivery),
+        Change::Destination(change) => match change.action {
+            // A retry sends only what the destination was meant to get anyway.
+            DestinationAction::Retry(_) => None,
+            DestinationAction::Create { .. }
+            | DestinationAction::Update { .. }
+            | DestinationAction::Delete
+            | DestinationAction::Discard(_) => Some(Kind::Delivery),
+        },
         Change::AddCredit(_) => Some(Kind::Credits),
         Change::Billing(change) => match change.0 {
             // Sealing only does early what would happen within the hour.
             BillingChange::Seal => None,
-            _ => Some(Kind::Billing),
+            BillingChange::Close { .. }
+            | BillingChange::Correct { .. }
+            | BillingChange::Settings { .. } => Some(Kind::Billing),
         },
         Change::WriteOff { .. } => Some(Kind::WriteOffs),
         // These depend on the state of the nodes at the moment, which a request cannot pin.
@@ -47,8 +57,6 @@ pub(super) fn of_change(change: &Change) -> ResourceKinds {
             | AccessChange::Approve { .. }
             | AccessChange::Reject { .. } => None,
         },
-        #[allow(unreachable_patterns, reason = "more variants are being added")]
-        _ => None,
     };
     kind.into_iter().collect()
 }

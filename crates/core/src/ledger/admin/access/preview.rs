@@ -16,7 +16,7 @@ use crate::protocol::access::AccessChange;
 use crate::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use crate::protocol::audit::Action;
 use crate::protocol::credentials::{ImportedKey, KeyChange};
-use crate::protocol::delivery::DestinationChange;
+use crate::protocol::delivery::{DestinationAction, DestinationChange};
 use crate::protocol::seats::SeatId;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -87,8 +87,6 @@ pub(super) fn preview(ledger: &Ledger, command: &AdminCommand, time: LedgerTime)
         | Change::RemoveNode { .. }
         | Change::SetNodeDrained { .. }
         | Change::RaiseClusterVersion { .. } => Err(unchanged(ledger)),
-        #[allow(unreachable_patterns, reason = "more variants are being added")]
-        _ => Err(unchanged(ledger)),
     }
 }
 
@@ -181,7 +179,21 @@ fn destination(
 ) -> Preview {
     let mut copy = ledger.bare_copy();
     ledger.copy_destination(&change.id, &mut copy);
-    run_on(copy, command, time)
+    let mut diff = run_on(copy, command, time)?;
+    // The copy has no progress, and its zeros would tell the approver that nothing is undelivered.
+    for entry in &mut diff {
+        for text in [&mut entry.before, &mut entry.after].into_iter().flatten() {
+            if let Ok(Value::Object(mut fields)) = serde_json::from_str(text) {
+                fields
+                    .retain(|name, _| !["cursor", "pending", "rejected"].contains(&name.as_str()));
+                if let DestinationAction::Create { from_oldest, .. } = change.action {
+                    fields.insert("from_oldest".to_owned(), from_oldest.into());
+                }
+                *text = audit::whole(&Value::Object(fields));
+            }
+        }
+    }
+    Ok(diff)
 }
 
 fn assign_seat(ledger: &Ledger, id: &SeatId) -> Preview {
