@@ -375,7 +375,7 @@ fn quotas_of_different_routes_add_up() {
         let rest = format!("overage = 'bill'\nroutes = ['{route}']");
         quota(route, "license", 10, "month", &rest)
     };
-    let route = |id: &str| format!("[[route]]\nid = '{id}'\npattern = 'GET /{id}'\n");
+    let route = |id: &str| format!("[[route]]\nid = '{id}'\nmatch = 'GET /{id}'\n");
     let mut book = Book::new(&[of("x"), of("y"), route("x"), route("y")].concat());
     for (limit, units) in [("x", 15), ("y", 17)] {
         let lines = book.lines(("a-live", units), book.now, |it| it == limit);
