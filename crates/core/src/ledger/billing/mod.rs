@@ -9,7 +9,7 @@
 //! closes a period. Records and closed statements go to the [`archive`], which is not kept in
 //! memory. [`stored`] converts the tables for storage.
 //!
-//! **Invariant I23**: every live unit is on exactly one statement and in exactly one usage record,
+//! **Invariant I24**: every live unit is on exactly one statement and in exactly one usage record,
 //! and the four parts of a meter add up to its units.
 
 pub mod archive;
