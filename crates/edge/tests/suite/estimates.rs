@@ -87,8 +87,9 @@ async fn one_edge_counts_a_rate_down_and_its_peeks_agree_with_its_checks() {
             check(&edge, key).await,
             peek(&edge, key).await,
         ];
+        // A unit takes 12 minutes, or 15 if only the edge's share of the rate brings it.
         let waits = refused.each_ref().map(wait_minutes);
-        let agree = waits == [Some(12); 3];
+        let agree = waits == [Some(12); 3] || waits == [Some(15); 3];
         (allowed, refused.each_ref().map(shown), agree)
     })
     .await;

@@ -438,16 +438,6 @@ impl Allocation {
         }
     }
 
-    /// Returns a function for the part of a share that may be granted to edges. The only edge of a
-    /// slow rate gets all of it.
-    fn divided(&self) -> impl Fn(Share) -> Share + use<> {
-        let (mode, is_whole) = (
-            self.mode,
-            self.rows.len() == 1 && Mode::is_slow(self.bound.whole()),
-        );
-        move |of| if is_whole { of } else { mode.divided(of) }
-    }
-
     /// The sum of all shares that count against the limit.
     fn given(&self) -> Share {
         let counted = self.rows.values().map(Row::counted);
@@ -489,7 +479,7 @@ impl Allocation {
             Bound::Permits(permits) => targets::of_permits(permits, &askers),
             Bound::Rate { .. } => {
                 self.mode = self.mode.next(now, whole, &askers, now < self.cheap_until);
-                let divided = self.divided()(whole);
+                let divided = self.mode.divided(whole);
                 match self.mode {
                     Mode::Remote | Mode::Recalled(_) => Vec::new(),
                     Mode::Shared => targets::of_rate(divided, &askers),
@@ -498,14 +488,14 @@ impl Allocation {
             }
         };
         let is_over = self.is_over();
-        let (mut parts, divided) = (parts.into_iter(), self.divided());
+        let mut parts = parts.into_iter();
         for (boot, row) in &mut self.rows {
             let part = if asks(boot, row) { parts.next() } else { None };
             // While no edge has demand, existing shares stay until their edges go silent.
             let stays = askers.is_empty() && !row.is_quiet(now) && !is_over;
             row.aim = if stays {
                 // A share of a saturated rate gives back the part that the issuer normally keeps.
-                let refill = divided(row.share()).refill;
+                let refill = self.mode.divided(row.share()).refill;
                 row.is_mistaken(false).then_some(Share {
                     refill,
                     ..row.share()
@@ -560,7 +550,7 @@ impl Allocation {
             Bound::Rate { .. } if used_up => {
                 self.mode.divided(self.bound.whole()).less(self.given())
             }
-            Bound::Rate { .. } => self.divided()(left),
+            Bound::Rate { .. } => self.mode.divided(left),
             Bound::Permits(_) => left,
         };
         let mut order: Vec<(u64, Boot)> = Vec::new();

@@ -114,12 +114,6 @@ impl Mode {
         whole.refill.units_per_hour().checked_div(cost) > Some(RECALLED_PER_HOUR_MAX)
     }
 
-    /// True for a rate below one unit a minute. The part that the issuer keeps of it would make an
-    /// edge's next unit many seconds late, and would itself take 20 minutes or more to yield one.
-    pub(super) fn is_slow(whole: Share) -> bool {
-        whole.refill.units_per_hour() < 60
-    }
-
     /// Whether all checks ask the issuer.
     pub(super) fn is_undivided(self) -> bool {
         matches!(self, Self::Remote | Self::Recalled(_))

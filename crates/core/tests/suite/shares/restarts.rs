@@ -261,12 +261,12 @@ fn a_customer_created_after_a_crash_has_its_whole_burst() {
 }
 
 #[test]
-fn the_only_edge_of_a_slow_rate_gets_its_next_unit_on_time() {
+fn after_a_burst_the_next_unit_comes_at_the_pace_of_the_edges_share() {
     let mut pair = Pair::new();
     pair.create_customer("forfeit");
     pair.start_edge();
     assert_eq!(pair.admitted_of(12), 10);
-    // A unit takes 360 s, of which 12 have passed. The edge allows 1% for the drift of its clock.
-    assert_eq!(pair.admitted_of(340), 0);
-    assert_eq!(pair.admitted_of(14), 1);
+    // The share is 9 of the 10 units an hour, so a unit takes 400 s, of which 12 have passed.
+    assert_eq!(pair.admitted_of(380), 0);
+    assert_eq!(pair.admitted_of(15), 1);
 }
