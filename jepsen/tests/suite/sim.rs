@@ -14,7 +14,7 @@ fn the_same_seed_gives_the_same_trace() {
 
 /// Seeds that once broke a promise. What they found earlier, before the model changed, is in the core's
 /// `found_by_simulation`.
-const FOUND: [u64; 6] = [
+const FOUND: [u64; 10] = [
     // An account prepared for its next window, which began sooner than thought, kept units from recalls.
     141_203_167_818_134,
     // What an edge was granted just before it slept for hours was nobody's.
@@ -26,6 +26,11 @@ const FOUND: [u64; 6] = [
     40_098_676_953_413,
     // The model lost a push of routes in a short cut.
     8_000_100,
+    // An edge counted a lost surrender as held for ever, so its units were never refunded.
+    2297,
+    7135,
+    8592,
+    8737,
 ];
 
 #[test]

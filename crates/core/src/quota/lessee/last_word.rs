@@ -38,12 +38,9 @@ impl LastWord {
 
     /// True if the answer shows that the issuer has taken the whole surrender, or never will.
     pub(super) fn is_settled_by(&self, epoch: Epoch, line: &AnswerLine) -> bool {
-        let is_final = match line.state {
-            LeaseState::Closed => line.surrendered_total >= self.surrendered_total,
-            // An answer with totals belongs to an opening that ended, and a repeat can add to it.
-            LeaseState::Stale => line.granted_total == 0 && line.surrendered_total == 0,
-            _ => false,
-        };
-        is_final && (epoch, line.lease_no) == (self.epoch, self.lease_no)
+        // `Stale` repeats the total of the line that it rejects.
+        matches!(line.state, LeaseState::Closed | LeaseState::Stale)
+            && line.surrendered_total >= self.surrendered_total
+            && (epoch, line.lease_no) == (self.epoch, self.lease_no)
     }
 }
