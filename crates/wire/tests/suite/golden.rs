@@ -567,6 +567,7 @@ fn commands() -> Vec<Command> {
         Command::ManyNetworks(many_networks()),
         crate::golden_losses::command(),
         Command::DatedReport(report(), crate::golden_edge_usage::date()),
+        crate::golden_delivery::command(),
     ]
 }
 
@@ -764,7 +765,11 @@ fn parts_of_messages() {
 #[test]
 fn what_the_log_carries() {
     frozen("command.txt", &commands());
-    let of_version_3 = vec![crate::golden_access::change()];
+    let of_version_3 = vec![
+        crate::golden_access::change(),
+        tollgate_core::protocol::billing::BillingChange::Seal.into(),
+        crate::golden_delivery::changes().last().unwrap(),
+    ];
     frozen("change.txt", &[changes(), of_version_3].concat());
     let tagged = tollgate_core::admin::TaggedItem::NoRoutes.into();
     frozen("item.txt", &[items(), vec![tagged]].concat());

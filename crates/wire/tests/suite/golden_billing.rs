@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use expect_test::expect;
+use expect_test::expect_file;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
@@ -103,6 +103,11 @@ fn unsealed_key() -> UnsealedKey {
         time: LedgerTime(1000),
         periods: Some((name("2026-12"), name("2027-01"))),
     }
+}
+
+pub(crate) fn record() -> (RecordKey, Record) {
+    let (key, record) = records().remove(0);
+    (key.into(), record.into())
 }
 
 fn records() -> Vec<(BillingKey, BillingRecord)> {
@@ -206,7 +211,11 @@ fn the_changes_of_billing_keep_their_bytes() {
         },
     ];
     let lines = changes.map(|change| bytes(&Change::from(change)));
-    expect![[""]].assert_eq(&lines.join("\n"));
+    expect_file![concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/testdata/billing_changes.txt"
+    )]
+    .assert_eq(&lines.join("\n"));
 }
 
 #[test]
@@ -217,11 +226,19 @@ fn the_records_of_billing_keep_their_bytes_and_their_keys_keep_their_hashes() {
         format!("{} {hash:016x} {}", bytes(&key), bytes(&record))
     };
     let lines: Vec<_> = records().into_iter().map(line).collect();
-    expect![[""]].assert_eq(&lines.join("\n"));
+    expect_file![concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/testdata/billing_records.txt"
+    )]
+    .assert_eq(&lines.join("\n"));
 }
 
 #[test]
 fn a_statement_keeps_its_hash_and_a_usage_record_its_id() {
     let hash = hex::encode(&statement().hash());
-    expect![[""]].assert_eq(&format!("{hash}\n{}", unsealed_key().record_id()));
+    expect_file![concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/testdata/billing_hashes.txt"
+    )]
+    .assert_eq(&format!("{hash}\n{}", unsealed_key().record_id()));
 }

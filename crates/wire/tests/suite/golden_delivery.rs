@@ -59,7 +59,7 @@ fn rejected() -> Rejected {
     }
 }
 
-fn changes() -> impl Iterator<Item = Change> {
+pub(crate) fn changes() -> impl Iterator<Item = Change> {
     let secret = Some(NewSecret {
         sealed: SealedSecret(vec![1, 200]),
         generated: true,
@@ -85,7 +85,7 @@ fn changes() -> impl Iterator<Item = Change> {
     })
 }
 
-fn command() -> Command {
+pub(crate) fn command() -> Command {
     Command::Delivery(Box::new(Tagged(DeliveryReport {
         id: id(DestinationKind::Sink),
         version: 1,
@@ -96,6 +96,11 @@ fn command() -> Command {
         unconfirmed: [(5, LedgerTime(6))].into(),
         error: Some("no answer".into()),
     })))
+}
+
+pub(crate) fn record() -> (RecordKey, Record) {
+    let [first, ..] = records();
+    first
 }
 
 fn records() -> [(RecordKey, Record); 5] {

@@ -140,6 +140,8 @@ fn ledger_records() -> Vec<(RecordKey, Record)> {
         crate::golden_seats::record(),
         crate::golden_losses::record(),
         crate::golden_access::record(),
+        crate::golden_billing::record(),
+        crate::golden_delivery::record(),
     ]
 }
 
