@@ -100,6 +100,18 @@ fn opens_completely(archive: &str, cluster_version: u32) {
         fixture.expected("catalog.json")
     );
 
+    // Each of these files is named after the command whose output it holds.
+    let outputs = fs::read_dir(fixture.0.path().join("expected/output"));
+    for file in outputs.into_iter().flatten().map(Result::unwrap) {
+        let command = file.file_name().into_string().unwrap();
+        let said = admin(&command.split(' ').collect::<Vec<_>>());
+        assert_eq!(
+            said.out(),
+            fs::read_to_string(file.path()).unwrap(),
+            "{said}"
+        );
+    }
+
     let head = fixture.expected("audit.json")["head"].clone();
     assert_eq!(
         admin(&["audit", "export", "--file", "again.log"]).json(Exit::Ok)["head"],
