@@ -55,15 +55,22 @@ export function hasFocus(target) {
 }
 
 /**
- * Moves the focus to an element with the Tab key alone.
+ * Moves the focus to an element with Tab and Shift-Tab alone.
  * @param {Locator} target
  */
 export async function tabTo(target) {
   await target.waitFor();
-  for (let presses = 0; !(await hasFocus(target)); presses += 1) {
-    assert.ok(presses < TAB_PRESSES_MAX, `the Tab key does not reach ${target}`);
-    await target.page().keyboard.press('Tab');
+  const handle = await target.elementHandle();
+  for (let presses = 0; presses < TAB_PRESSES_MAX; presses += 1) {
+    const key = await handle?.evaluate((element) => {
+      const focused = document.activeElement ?? document.body;
+      if (focused === element) return null;
+      return focused.compareDocumentPosition(element) & Node.DOCUMENT_POSITION_PRECEDING ? 'Shift+Tab' : 'Tab';
+    });
+    if (!key) return;
+    await target.page().keyboard.press(key);
   }
+  assert.fail(`the Tab key does not reach ${target}`);
 }
 
 /**

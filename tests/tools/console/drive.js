@@ -42,7 +42,9 @@ function admin(method, path, body) {
   const headers = { Authorization: `Bearer ${adminToken}`, 'Content-Type': 'application/json', 'Idempotency-Key': randomUUID() };
   return until(path, async () => {
     const request = { method, headers, body: body && JSON.stringify({ reason: 'a test', ...body }) };
-    const response = await fetch(`http://${greeting.admin}/admin/v1${path}`, request);
+    const response = await fetch(`http://${greeting.admin}/admin/v1${path}`, request).catch(() => null);
+    // The node closes old connections, which can coincide with a request.
+    if (response === null) return false;
     const answer = await response.json();
     assert.ok(response.ok || response.status >= 503, `${method} ${path}: ${JSON.stringify(answer)}`);
     return response.ok && answer;
@@ -57,8 +59,12 @@ function admin(method, path, body) {
 function edgeSays(credential, reason) {
   return until(`the reason ${reason}`, async () => {
     const body = JSON.stringify({ credential, method: 'GET', path: '/v1/orders' });
-    const response = await fetch(`http://${greeting.http}/v1/check`, { method: 'POST', body });
-    return (await response.json()).reason === reason;
+    const request = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body };
+    const response = await fetch(`http://${greeting.http}/v1/check`, request).catch(() => null);
+    if (response === null) return false;
+    const answer = await response.json();
+    assert.ok(response.ok, JSON.stringify(answer));
+    return answer.reason === reason;
   });
 }
 

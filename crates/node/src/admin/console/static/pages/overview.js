@@ -91,7 +91,7 @@ function refusals(steps, total) {
 
 /** @param {LedgerEvent} event */
 function eventLine(event) {
-  const usage = `${format.number(event.used ?? 0)} of ${format.number(event.quota ?? 0)} used of the limit ${event.limit}`;
+  const usage = `${format.number(event.used ?? 0)} of ${format.number(event.quota ?? 0)} used · ${event.limit}`;
   let [mark, detail] = [badge(format.label(event.type), 'warn'), event.license ?? ''];
   if (event.type === 'quota_threshold') {
     [mark, detail] = [badge(`${event.percent}% of quota`, event.percent === 100 ? 'bad' : event.percent === 50 ? 'neutral' : 'warn'), usage];

@@ -73,12 +73,12 @@ export async function quotaUsage(usage, { licenses, now, switcher }) {
       stat('Used', format.number(used), `${format.percent(used, capacity)} of ${format.number(capacity)} ${limit.meter}`),
       usage.overage > 0
         ? stat('Overage', format.number(usage.overage), 'beyond the quota')
-        : stat('Remaining', format.number(Math.max(capacity - used, 0)), `At ${format.compact(Math.round(perMs * (isShort ? format.HOUR_MS : format.DAY_MS)))} ${isShort ? 'an hour' : 'a day'}`),
+        : stat('Remaining', format.number(Math.max(capacity - used, 0)), `Using about ${format.compact(Math.round(perMs * (isShort ? format.HOUR_MS : format.DAY_MS)))} ${isShort ? 'an hour' : 'a day'}`),
       outlook,
       stat('Resets', span ? when(span.end) : 'Never', span && `Time zone ${zone}`)),
     card({
       title: 'Usage against quota',
-      about: `The limit ${limit.name}${limit.per === 'customer' ? ', which counts for the whole customer' : ''}`,
+      about: `The limit “${limit.name}”, counted per ${limit.per}`,
       actions: switcher,
     }, chart({
       description: `${format.number(used)} of ${format.number(capacity)} ${limit.meter} used`,
@@ -100,7 +100,8 @@ export async function quotaUsage(usage, { licenses, now, switcher }) {
  */
 export async function dailyUsage(license, now) {
   const today = now - (now % format.DAY_MS);
-  const times = Array.from({ length: HISTORY_MS / format.DAY_MS }, (_, age) => today - age * format.DAY_MS).reverse();
+  // The axis ends tomorrow, so that today's bar is not cut in half.
+  const times = Array.from({ length: HISTORY_MS / format.DAY_MS + 2 }, (_, index) => today - HISTORY_MS + index * format.DAY_MS);
   const meters = await readHistory([license], format.DAY_MS);
   if (meters.length === 0) return [card({ title: 'Usage' }, empty('No recent usage'))];
   return meters.map(({ meter, points }) => card({ title: `Usage of ${meter}`, about: 'Per day in UTC' }, chart({

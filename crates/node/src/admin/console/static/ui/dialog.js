@@ -36,7 +36,9 @@ export function openDialog(title, content, size) {
     element.remove();
     if (document.activeElement === document.body) document.querySelector('h1')?.focus();
   });
-  const update = () => render(element, h('h2', { id }, title), content(() => element.close()));
+  // A wide dialog can be long, and would open scrolled down to its first button.
+  const heading = h('h2', { id, tabindex: size && -1, autofocus: size !== undefined }, title);
+  const update = () => render(element, heading, content(() => element.close()));
   update();
   document.body.append(element);
   element.showModal();
