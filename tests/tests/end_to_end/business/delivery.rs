@@ -237,17 +237,22 @@ fn a_node_does_not_connect_to_loopback_unless_its_configuration_allows_it() {
     mock.set_nonblocking(true).unwrap();
     let mut cluster = Cluster::elsewhere();
     cluster.start_nodes();
+    let answer = |line: &str| {
+        let words = Vec::from_iter(line.split(' '));
+        let is_answered = |said: &Said| said.exit() != Exit::Unavailable;
+        until(line, || Some(cluster.admin(&words)).filter(is_answered)).json(Exit::Ok)
+    };
     let url = format!("https://{}/in", mock.local_addr().unwrap());
     for line in [
         "apply -f catalog.toml",
         &format!("webhook create app --url {url}"),
         "key create --license acme-starter --expires 1h",
     ] {
-        let words = Vec::from_iter(line.split(' ').chain(["--reason", "a test"]));
-        cluster.admin(&words).json(Exit::Ok);
+        let once = line.split(' ').next().unwrap();
+        answer(&format!("{line} --reason test --idempotency-key {once}"));
     }
     let error = until("the refusal", || {
-        let webhook = cluster.admin(&["webhook", "get", "app"]).json(Exit::Ok);
+        let webhook = answer("webhook get app");
         webhook["status"]["last_error"].as_str().map(str::to_owned)
     });
     assert!(

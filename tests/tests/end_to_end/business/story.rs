@@ -234,7 +234,9 @@ fn a_customer_is_billed_for_each_unit_exactly_once_although_the_sink_fails_and_t
     assert_eq!(cloud_events(stored), exported);
     assert_eq!(units(&exported), 20);
 
-    let reconciled = company.read("usage reconcile");
+    let reconciled = until("the node that answers to have the closed statement", || {
+        Some(company.read("usage reconcile")).filter(|it| it["closed_statements"] == 1)
+    });
     let found = ["agrees", "closed_statements", "units"].map(|field| &reconciled[field]);
     assert_eq!(json!(found), json!([true, 1, 20]), "{reconciled}");
 
