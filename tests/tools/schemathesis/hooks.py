@@ -18,30 +18,44 @@ KNOWN_IDS = {"customers": "globex", "licenses": "globex-pro", "plans": "pro", "r
 PATIENCE_SECONDS = 60
 
 
-def sometimes(generated, known):
-    """Replaces about half of all strings, always the same ones, with the name of something that exists."""
-    if known is None or not isinstance(generated, str):
-        return generated
-    return known if zlib.crc32(generated.encode(errors="replace")) % 2 == 0 else generated
+def checksum(value):
+    return zlib.crc32(ascii(value).encode())
 
 
-def with_known_names(value):
+def plausible(value):
+    """Gives the fields of a generated object valid names, and drops its reason and its empty strings."""
+    if isinstance(value, list):
+        return [plausible(inner) for inner in value]
     if not isinstance(value, dict):
         return value
-    return {field: sometimes(with_known_names(inner), KNOWN_FIELDS.get(field)) for field, inner in value.items()}
+    fields = {}
+    for field, inner in value.items():
+        if not isinstance(inner, str):
+            fields[field] = plausible(inner)
+        elif field in KNOWN_FIELDS:
+            fields[field] = KNOWN_FIELDS[field]
+        elif field in ("id", "name", "user"):
+            fields[field] = f"generated-{checksum(value)}"
+        elif inner and field != "reason":
+            fields[field] = inner
+    return fields
 
 
 @schemathesis.hook
 def before_call(_context, case, _kwargs):
-    """Lets generated requests get past the 404, and keeps generated addresses out of the cluster."""
+    """Lets generated requests reach the ledger, and keeps generated addresses out of the cluster."""
     if EXCLUDED.fullmatch(f"{case.method.upper()} {case.path}"):
         raise RuntimeError(f"{case.method} {case.path} must be left out by schemathesis.toml")
-    case.body = with_known_names(case.body)
-    case.query = with_known_names(case.query)
-    case.path_parameters = with_known_names(case.path_parameters)
-    if case.path_parameters and "id" in case.path_parameters:
-        collection = case.path.split("/")[3]
-        case.path_parameters["id"] = sometimes(case.path_parameters["id"], KNOWN_IDS.get(collection))
+    # Nearly every generated request would be refused for its first name or header. Two in three, always
+    # the same ones, are therefore corrected. The others are sent as they were generated.
+    body = case.body if isinstance(case.body, dict) else None
+    if checksum([body, case.query, case.path_parameters]) % 3:
+        case.body, case.query = plausible(case.body), plausible(case.query)
+        for header in ("If-Match", "Idempotency-Key"):
+            (case.headers or {}).pop(header, None)
+        known = {**KNOWN_FIELDS, "id": KNOWN_IDS.get(case.path.split("/")[3])}
+        for name, value in (case.path_parameters or {}).items():
+            case.path_parameters[name] = known.get(name) or value
     # An edge would fetch the signing keys of an identity provider.
     if isinstance(case.body, dict) and isinstance(case.body.get("file"), dict):
         case.body["file"].pop("identity_provider", None)

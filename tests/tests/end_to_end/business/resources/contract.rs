@@ -36,6 +36,7 @@ fn schemathesis_finds_no_server_error_and_no_broken_contract() {
         .args(["--header", "X-Tollgate-Reason: a test"])
         .env("PYTHONPATH", root.join("target/schemathesis"))
         .env("PYTHONHASHSEED", "0")
+        .env("PYTHONDONTWRITEBYTECODE", "1")
         .env("SCHEMATHESIS_HOOKS", tools.join("hooks.py"))
         .env("no_proxy", "*")
         .current_dir(dev.dir.path())
