@@ -241,8 +241,10 @@ async function needsASecondPerson(browser, author) {
   const clientCertificates = [{ origin, certPath: `${tls}/admin-bea.pem`, keyPath: `${tls}/admin-bea.key` }];
   const approver = await newPage(browser, { clientCertificates, ignoreHTTPSErrors: true });
   await approver.goto(`${origin}/console`);
+  await heading(approver, 'Overview');
   await press(approver, 'button', 'Sign out');
   await press(approver, 'button', /certificate$/);
+  await heading(approver, 'Overview');
   await open(approver, 'Approvals');
   await shows(approver, MARKUP);
   await press(approver, 'button', /^Review request/);

@@ -45,6 +45,8 @@ const missingPage = () => async () => pageHeader({ title: 'Page not found', abou
  * @type {{ key: string, section: string, load: () => Promise<Content>, content?: Content, failure?: string } | null}
  */
 let page = null;
+/** The element that had the focus when the page was opened. */
+let focusedAtOpening = document.activeElement;
 let pending = 0;
 let timer = 0;
 /** Counts refreshes, so that a slow answer cannot replace a newer one. */
@@ -84,7 +86,8 @@ async function refresh() {
   const focused = document.activeElement;
   draw();
   const hasLostFocus = focused !== null && !focused.isConnected;
-  if (isFirst || hasLostFocus) document.querySelector('h1')?.focus({ preventScroll: true });
+  // A new page takes the focus, unless the user has moved on while it was loading.
+  if ((isFirst && focused === focusedAtOpening) || hasLostFocus) document.querySelector('h1')?.focus({ preventScroll: true });
 }
 
 /** Opens the page that the address names, such as `#/licenses/acme-pro`. */
@@ -96,6 +99,7 @@ function navigate() {
   const decoded = new URLSearchParams(`id=${(id ?? '').replaceAll('+', '%2B')}`).get('id') ?? '';
   page = { key: location.hash, section, load: open(refresh, decoded) };
   draw();
+  focusedAtOpening = document.activeElement;
   window.scrollTo(0, 0);
   refresh();
 }
