@@ -117,6 +117,10 @@ pub struct Closing {
     pub reason: String,
     /// The SHA-256 of the stored statement, in hexadecimal.
     pub hash: String,
+    /// The exact JSON that was hashed, after the text `tollgate-statement-1` and a zero byte.
+    /// Listings have it only with `hashed_json=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hashed_json: Option<String>,
     /// The number of the audit entry that holds the hash.
     pub audit_entry: u64,
     /// The statement's position in the archive.

@@ -74,6 +74,9 @@ impl UsageRecord {
 pub struct UsageRecordPage {
     /// The records. A page can be empty although more pages follow.
     pub records: Vec<UsageRecord>,
+    /// Why the records may not add up to the statements that the `statement` filter selects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The value of `after` for the next page, or null on the last page.
     pub next: Option<String>,
 }

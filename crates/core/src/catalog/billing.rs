@@ -56,6 +56,23 @@ impl Catalog {
         (self.index).license_had(license, (limit.as_str(), Per::Customer, window))
     }
 
+    /// True if a meter is declared, or if a plan that the license has or had counts on it.
+    pub(crate) fn bills_meter(&self, license: &Name, meter: &Name) -> bool {
+        let license = self.license(license.as_str());
+        self.has_meter(meter.as_str())
+            || license.is_some_and(|license| self.index.license_counted(license, meter))
+    }
+
+    /// The versions of a plan that have a limit of this name.
+    pub(crate) fn versions_with_limit(&self, plan: &Name, limit: &Name) -> BTreeSet<u32> {
+        (self
+            .plans
+            .range((plan.clone(), 0)..=(plan.clone(), u32::MAX)))
+        .filter(|(_, plan)| plan.limits.iter().any(|it| it.name == *limit))
+        .map(|(_, plan)| plan.version)
+        .collect()
+    }
+
     /// The routes to which a limit of a plan is restricted, or `None` if it applies to all.
     pub(crate) fn routes_of_limit(&self, plan: &Name, limit: &Name) -> Option<&BTreeSet<Name>> {
         let (version, _) = self.last_with_limit(plan, limit)?;

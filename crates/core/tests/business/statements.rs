@@ -69,7 +69,9 @@ impl Book {
             now: time("2027-01-10T10:00:00Z"),
             edge: (SessionId(1), Boot(1)),
         };
-        book.change(Change::RaiseClusterVersion { to });
+        if to > 1 {
+            book.change(Change::RaiseClusterVersion { to });
+        }
         book.apply(&format!(
             "[[plan]]\nid = 'p'\n{limits}\n[[customer]]\nid = 'acme'\ntime_zone = 'Asia/Kolkata'\n"
         ));
@@ -567,6 +569,131 @@ fn a_record_keeps_its_id_after_a_restore_from_a_backup() {
     let (same, other): (Vec<_>, Vec<_>) =
         (book.records().into_iter()).partition(|record| record.id == original.id);
     assert_eq!((same, other.len()), (vec![original], 1));
+}
+
+#[test]
+fn a_period_that_was_unused_until_its_grace_time_ended_gets_no_statement() {
+    let mut book = Book::new(&monthly(10));
+    let january = book.now;
+    book.pass_to(time("2027-02-01T18:29:59Z"));
+    book.used_at("b-live", 1, january);
+    book.pass_to(time("2027-02-01T18:30:00Z"));
+    // The account's line comes last, so the statement must find the bounds of January by itself.
+    let (spent, usage) = book.lines(("a-live", 12), january, |_| true);
+    book.send((vec![], usage), january);
+    book.send((spent, vec![]), january);
+    book.change(correct("2026-12", -1));
+    let refused = book.admin(close("a", "2027-01"));
+    assert!(matches!(refused, AdminReply::NotFound(_)), "{refused:?}");
+    book.pass_to(time("2027-03-05T00:00:00Z"));
+    let line = |it: &Statement| format!("{} {}: {}", it.license, it.period.name, shown(it));
+    assert_eq!(
+        book.closed().iter().map(line).collect::<Vec<_>>(),
+        [
+            "b 2027-01: 1+0+0+0",
+            "a 2027-02: late 2027-01 9+0+0+3, correction 2026-12 -1"
+        ]
+    );
+}
+
+#[test]
+fn an_automatic_close_seals_the_usage_of_the_present_hour() {
+    let mut book = Book::new(&monthly(10));
+    let january = book.now;
+    book.pass_to(time("2027-02-01T18:10:00Z"));
+    book.used_at("a-live", 5, january);
+    book.pass_to(time("2027-02-01T18:30:00Z"));
+    assert_eq!((book.closed().len(), book.records().len()), (1, 1));
+}
+
+#[test]
+fn ticks_seal_what_a_close_leaves_and_the_ledger_says_so_meanwhile() {
+    let mut book = Book::new(&monthly(1_000_000));
+    book.used("a-live", 1);
+    book.change(close("a", "2027-01"));
+    let meters: Vec<_> = (0..11).map(|n| format!("m{n}")).collect();
+    for meter in &meters {
+        book.apply(&format!("[[meter]]\nid = '{meter}'\n"));
+    }
+    for hours in 0..200 {
+        let happened = LedgerTime(book.now.0 - hours * HOUR_MS);
+        let (_, usage) = book.lines(("a-live", 1), happened, |_| false);
+        let of = |meter: &String| UsageLine {
+            meter: name(meter),
+            ..usage[0].clone()
+        };
+        book.send((vec![], meters.iter().map(of).collect()), happened);
+    }
+    book.change(close("a", "2027-02"));
+    assert_eq!(book.records().len(), 1 + SEALED_AT_ONCE_MAX);
+    assert!(
+        book.ledger
+            .is_sealing_statement(|_, period| period.as_str() == "2027-02")
+    );
+    assert!(
+        !book
+            .ledger
+            .is_sealing_statement(|_, period| period.as_str() == "2027-01")
+    );
+    book.pass_to(book.now);
+    assert_eq!(book.records().len(), 1 + 11 * 200);
+    assert!(!book.ledger.is_sealing_statement(|_, _| true));
+}
+
+#[test]
+fn quotas_that_are_in_no_version_of_the_plan_together_add_up() {
+    let mut book = Book::new(&quota("daily", "license", 100, "day", "overage = 'bill'"));
+    book.used("a-live", 5100);
+    book.apply(&format!("[[plan]]\nid = 'p'\n{}", monthly(1000)));
+    book.used("a-live", 4000);
+    assert_eq!(shown(&book.draft("a", "2027-01")), "1100+0+0+8000");
+}
+
+#[test]
+fn a_meter_that_only_a_plan_names_can_be_corrected() {
+    // Only plans of cluster version 1 can name a meter that is not declared.
+    let limit = quota("month", "license", 10, "month", "").replace("requests", "tokens");
+    let mut book = Book::at_version(1, &limit);
+    book.change(Change::RaiseClusterVersion { to: 3 });
+    let of = |meter| BillingChange::Correct {
+        license: name("a"),
+        period: name("2027-01"),
+        meter: name(meter),
+        part: Part::Overage,
+        units: -1,
+    };
+    assert!(!book.ledger.catalog().has_meter("tokens"));
+    book.change(of("tokens"));
+    let refused = book.admin(of("tokns"));
+    assert!(matches!(refused, AdminReply::Invalid(_)), "{refused:?}");
+}
+
+#[test]
+fn the_records_of_a_month_begin_after_older_ones_unless_it_was_opened_early() {
+    let mut book = Book::new(&monthly(10));
+    let first = |book: &Book, month| {
+        let time = book.ledger.earliest_usage_of(&name(month));
+        book.ledger.archive_number_at(time)
+    };
+    book.used("a-live", 1);
+    book.pass_to(time("2027-03-10T00:00:00Z"));
+    let older = book.ledger.archive_newest();
+    book.used("a-live", 1);
+    book.change(BillingChange::Seal);
+    assert_eq!(
+        (first(&book, "2027-01"), first(&book, "2027-03")),
+        (1, older + 1)
+    );
+    for month in ["2027-03", "2027-04", "2027-05", "2027-06"] {
+        book.change(close("a", month));
+    }
+    book.used("a-live", 1);
+    book.change(BillingChange::Seal);
+    assert_eq!(
+        book.records().pop().unwrap().statement,
+        Some(name("2027-07"))
+    );
+    assert_eq!(first(&book, "2027-07"), older + 1);
 }
 
 proptest! {

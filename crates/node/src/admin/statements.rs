@@ -21,7 +21,7 @@ use tollgate_api::statements::{
 };
 use tollgate_core::account::Name;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::billing::periods::BillingPeriod;
+use tollgate_core::ledger::billing::periods::{BillingPeriod, earliest_start};
 use tollgate_core::protocol::billing::{BillingChange, Part};
 use utoipa::IntoParams;
 use utoipa_axum::routes;
@@ -89,14 +89,17 @@ struct History {
     drafts: Vec<Statement>,
     /// The number of the next closed statement.
     closed: u64,
+    /// Whether closed statements come with the JSON that was hashed.
+    with_json: bool,
 }
 
 impl History {
-    fn of(ledger: &Ledger, license: &Name) -> Self {
+    fn of(ledger: &Ledger, license: &Name, with_json: bool) -> Self {
         let open = ledger.open_periods(license);
         Self {
             drafts: open.filter_map(|it| draft(ledger, license, it)).collect(),
             closed: ledger.newest_statement(license),
+            with_json,
         }
     }
 
@@ -107,7 +110,7 @@ impl History {
         let number = self.closed;
         let statement = billing::statement(state, number).await?;
         self.closed = statement.as_ref().map_or(0, |statement| statement.previous);
-        Ok(statement.map(|statement| views::closed(number, &statement)))
+        Ok(statement.map(|statement| views::closed(number, &statement, self.with_json)))
     }
 }
 
@@ -140,27 +143,40 @@ async fn resolve(
 }
 
 async fn find(state: &AdminState, license: &Name, period: &Name) -> Result<Statement, Problem> {
+    let found = look_up(state, license, period).await?;
+    found.ok_or_else(|| no_statement(license, period))
+}
+
+fn no_statement(license: &Name, period: &Name) -> Problem {
+    problem::not_found(format!(
+        "statement of license {license} for period {period}. A period has none if it has not \
+         begun, had no usage before its grace time was over, or is past the retention"
+    ))
+}
+
+async fn look_up(
+    state: &AdminState,
+    license: &Name,
+    period: &Name,
+) -> Result<Option<Statement>, Problem> {
     let mut history = {
         let ledger = state.ledger.read();
         let unclosed = ledger.unclosed_period(license, period);
         if let Some(draft) = unclosed.and_then(|period| draft(&ledger, license, &period)) {
-            return Ok(draft);
+            return Ok(Some(draft));
         }
-        History::of(&ledger, license)
+        History::of(&ledger, license, true)
     };
     let mut later = Vec::new();
     while let Some(mut statement) = history.next(state).await? {
         if statement.period == period.as_str() {
             statement.later_adjustments = later;
-            return Ok(statement);
+            return Ok(Some(statement));
         }
         (statement.adjustments).retain(|adjustment| adjustment.period == period.as_str());
         later.splice(0..0, statement.adjustments);
     }
-    Err(problem::not_found(format!(
-        "statement of license {license} for period {period}. A period has none if it has not \
-         begun, had no recorded usage, or is past the retention"
-    )))
+    Ok(None)
 }
 
 /// The query of [`list_statements`].
@@ -177,8 +193,11 @@ struct StatementQuery {
     customer: Option<String>,
     /// Lists only the statements of this license.
     license: Option<String>,
-    /// Lists only the statements of this period, such as `2027-01`.
+    /// Lists only the statements of this period. A month such as `2027-01` also selects a shortened
+    /// period that begins in it, such as `2027-01-15`.
     period: Option<String>,
+    /// Adds the JSON that was hashed to each closed statement.
+    hashed_json: bool,
 }
 
 /// Parses `LICENSE/START`: the listing goes on with that license's periods that begin earlier.
@@ -204,6 +223,7 @@ async fn list_statements(
     let customer = id("customer", &query.customer).transpose()?;
     let only = id("license", &query.license).transpose()?;
     let period = query.period.as_deref().map(period_name).transpose()?;
+    let earliest = (period.as_ref()).map_or(0, |it| earliest_start(it.as_str()).0);
     let after = query.after.as_deref().map(cursor).transpose()?;
     require_billing(&state).await?;
 
@@ -220,7 +240,7 @@ async fn list_statements(
         let owner = &ledger.catalog().license(id.as_str())?.customer;
         let is_wanted = only.as_ref().is_none_or(|only| only == id)
             && customer.as_ref().is_none_or(|customer| customer == owner);
-        is_wanted.then(|| History::of(&ledger, id))
+        is_wanted.then(|| History::of(&ledger, id, query.hashed_json))
     };
     let page = |statements, next| Ok(Json(StatementPage { statements, next }));
     let mut place = after.or_else(|| license_after(None).map(|first| (first, u64::MAX)));
@@ -235,16 +255,17 @@ async fn list_statements(
             && let Some(statement) = history.next(&state).await?
         {
             looked_at += 1;
-            let is_wanted = (period.as_ref()).is_none_or(|it| it.as_str() == statement.period);
+            if statement.start_ms < earliest {
+                break;
+            }
+            let is_wanted =
+                (period.as_ref()).is_none_or(|it| statement.period.starts_with(it.as_str()));
             if is_wanted && statement.start_ms < before {
                 if statements.len() == limit {
                     return page(statements, Some(format!("{license}/{before}")));
                 }
                 before = statement.start_ms;
                 statements.push(statement);
-                if period.is_some() {
-                    break;
-                }
             }
         }
         place = license_after(Some(&license)).map(|next| (next, u64::MAX));
@@ -305,7 +326,8 @@ async fn close_statement(
 /// Correct a period
 ///
 /// Adds an adjustment. If the period is closed, its statement stays as it is, and the next open
-/// statement bills the adjustment.
+/// statement bills the adjustment. It also does so for a period that had no usage before its grace
+/// time was over. Such a period has no statement, so the one that bills the adjustment is returned.
 #[utoipa::path(
     post, path = "/admin/v1/licenses/{id}/statements/{period}/adjustments", tag = "billing",
     params(
@@ -326,8 +348,15 @@ async fn adjust_statement(
     let about = About::new(&caller, &headers, request.reason)?;
     let meter = name("meter", &request.meter)?;
     let (license, period) = resolve(&state, &path).await?;
-    // The ledger cannot read the archive, so it relies on this for a closed period.
-    find(&state, &license, &period).await?;
+    // The ledger cannot read the archive, so it relies on this for a period that it has forgotten.
+    let is_known = state
+        .ledger
+        .read()
+        .period_named(&license, &period)
+        .is_some();
+    if !is_known {
+        find(&state, &license, &period).await?;
+    }
     let correct = BillingChange::Correct {
         license: license.clone(),
         period: period.clone(),
@@ -341,7 +370,11 @@ async fn adjust_statement(
         units: request.units,
     };
     change(&state, &about, correct).await?;
-    let statement = find(&state, &license, &period).await?;
+    let statement = look_up(&state, &license, &period).await?.or_else(|| {
+        let ledger = state.ledger.read();
+        draft(&ledger, &license, &ledger.period_of_adjustments(&license)?)
+    });
+    let statement = statement.ok_or_else(|| no_statement(&license, &period))?;
     Ok((StatusCode::CREATED, Json(statement)))
 }
 

@@ -31,7 +31,7 @@ use tollgate_core::time::LedgerTime;
 use utoipa::IntoParams;
 use utoipa_axum::routes;
 
-/// How long a request to seal waits for the ticks that seal the rest of a large backlog.
+/// How long a request waits for the ticks that seal the rest of a large backlog.
 const SEAL_WAIT: Duration = Duration::from_secs(5);
 /// How often it looks whether they are done.
 const SEAL_POLL: Duration = Duration::from_millis(50);
@@ -68,7 +68,9 @@ struct RecordQuery {
     customer: Option<String>,
     /// Lists only the records of this license.
     license: Option<String>,
-    /// Lists only the records that the statements of this period bill, such as `2027-01`.
+    /// Lists only the records that the statements of this period bill. A month such as `2027-01` also
+    /// selects a shortened period that begins in it. The request fails with status 503 while the
+    /// records of such a closed statement are still being sealed.
     statement: Option<String>,
     /// `live`, `test` or `all`. The default is `live`.
     environment: Option<String>,
@@ -76,6 +78,72 @@ struct RecordQuery {
     from: Option<String>,
     /// Lists only usage that happened before this date in UTC or this full hour.
     to: Option<String>,
+}
+
+/// The part of the archive in which a listing of records searches.
+struct Extent {
+    first: u64,
+    newest: u64,
+    warnings: Vec<String>,
+}
+
+impl Extent {
+    fn since(ledger: &Ledger, time: LedgerTime) -> Self {
+        Self {
+            first: ledger.archive_number_at(time),
+            newest: ledger.archive_newest(),
+            warnings: Vec::new(),
+        }
+    }
+}
+
+/// Finds the part of the archive that has the records of a period's statements. It waits until those
+/// of the closed statements are all sealed, and fails if that takes too long.
+async fn statement_extent(
+    state: &AdminState,
+    from: LedgerTime,
+    period: &Name,
+    [customer, license]: [&Option<Name>; 2],
+) -> Result<Extent, Problem> {
+    let once_sealed = |ledger: &Ledger| {
+        let owner = |id: &Name| Some(&ledger.catalog().license(id.as_str())?.customer);
+        let is_wanted = |id: &Name, name: &Name| {
+            name.as_str().starts_with(period.as_str())
+                && license.as_ref().is_none_or(|it| it == id)
+                && customer.as_ref().is_none_or(|it| owner(id) == Some(it))
+        };
+        if ledger.is_sealing_statement(is_wanted) {
+            return None;
+        }
+        let from = from.max(ledger.earliest_usage_of(period));
+        let mut extent = Extent::since(ledger, from);
+        if ledger.has_open_period(is_wanted) {
+            extent.warnings.push(format!(
+                "a statement of {period} is still open, so its records are not complete yet"
+            ));
+        }
+        let kept_from = ledger.archive_complete_from();
+        if from < kept_from {
+            extent.warnings.push(format!(
+                "the records of {period} may be incomplete, because those from before {kept_from} \
+                 are past the retention"
+            ));
+        }
+        Some(extent)
+    };
+    let until = tokio::time::Instant::now() + SEAL_WAIT;
+    loop {
+        let extent = once_sealed(&state.ledger.read());
+        if let Some(extent) = extent {
+            return Ok(extent);
+        }
+        if tokio::time::Instant::now() >= until {
+            return Err(problem::unavailable(format!(
+                "the records of a closed statement of {period} are still being sealed: try again"
+            )));
+        }
+        tokio::time::sleep(SEAL_POLL).await;
+    }
 }
 
 /// List usage records
@@ -103,11 +171,15 @@ async fn list_usage_records(
         .map_err(|error| problem::malformed(error.to_string()))?
         .hours();
     require_billing(&state).await?;
-    let (first, newest) = {
-        // Usage is sealed after it happened, so earlier entries cannot have any from `from` on.
-        let ledger = state.ledger.read();
-        let from = LedgerTime(hours.start.saturating_mul(HOUR_MS));
-        (ledger.archive_number_at(from), ledger.archive_newest())
+    // Usage is sealed after it happened, so earlier entries cannot have any from `from` on.
+    let from = LedgerTime(hours.start.saturating_mul(HOUR_MS));
+    let Extent {
+        first,
+        newest,
+        warnings,
+    } = match &statement {
+        Some(period) => statement_extent(&state, from, period, [&customer, &license]).await?,
+        None => Extent::since(&state.ledger.read(), from),
     };
     let is = |wanted: &Option<Name>, found: Option<&str>| {
         wanted.as_ref().is_none_or(|it| Some(it.as_str()) == found)
@@ -115,7 +187,9 @@ async fn list_usage_records(
     let is_wanted = |record: &UsageRecord| {
         is(&customer, Some(&record.customer))
             && is(&license, Some(&record.license))
-            && is(&statement, record.statement.as_deref())
+            && statement.as_ref().is_none_or(|period| {
+                (record.statement.as_ref()).is_some_and(|it| it.starts_with(period.as_str()))
+            })
             && (environment == "all" || environment == record.environment)
             && hours.contains(&(record.time_ms / HOUR_MS))
     };
@@ -123,6 +197,7 @@ async fn list_usage_records(
     let (records, last) = billing::matching_usage_after(&state, after, limit, is_wanted).await?;
     Ok(Json(UsageRecordPage {
         records: records.into_iter().map(|(_, record)| record).collect(),
+        warnings,
         next: (last < newest).then(|| last.to_string()),
     }))
 }

@@ -43,12 +43,13 @@ pub(crate) fn draft(statement: &Statement, grace_ms: u64) -> api::Statement {
 
 /// The closed statement with this number in the archive. Its hash is computed from what was read,
 /// so that a comparison with the audit log detects a change.
-pub(crate) fn closed(number: u64, statement: &Statement) -> api::Statement {
+pub(crate) fn closed(number: u64, statement: &Statement, with_json: bool) -> api::Statement {
     let closed = statement.closing.as_ref().map(|closing| api::Closing {
         time_ms: closing.time.0,
         by: closing.by.to_string(),
         reason: closing.reason.to_string(),
         hash: hex::encode(&statement.hash()),
+        hashed_json: with_json.then(|| statement.hashed_json()),
         audit_entry: closing.audit_entry,
         number,
     });

@@ -134,6 +134,7 @@ fn records() -> Vec<(BillingKey, BillingRecord)> {
         seals: 3,
         upgraded_at: Some(LedgerTime(1100)),
         next_to_open: Some(name("l")),
+        opened_ahead_ms: 500,
     };
     let usage = ArchiveEntry::Usage(UsageRecord {
         id: "00ff".into(),

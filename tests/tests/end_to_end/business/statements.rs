@@ -29,7 +29,7 @@ fn catalog() -> String {
         customer = "acme"
         plan = "pro"
         "#,
-        (today + 13) % 28 + 1
+        (today + 13) % 27 + 1
     )
 }
 
@@ -160,11 +160,72 @@ fn usage_is_closed_adjusted_exported_and_reconciled() {
         (statements[0]["status"] == "closed").then_some(statements)
     });
     assert_eq!(&statements[0]["adjustments"], later);
-    assert_eq!(statements[1], closed);
+    let mut listed = closed.clone();
+    let fields = listed["closed"].as_object_mut().unwrap();
+    let hashed = fields.remove("hashed_json").unwrap();
+    assert_eq!(statements[1], listed);
+    let hashed: Value = serde_json::from_str(hashed.as_str().unwrap()).unwrap();
+    assert_eq!(hashed["lines"][0]["usage"], closed["meters"][0]);
     let id = |line: &String| serde_json::from_str::<Value>(line).unwrap()["id"].take();
     let events = export(&cluster, "--format cloudevents");
     assert_eq!(events.iter().map(id).collect::<Vec<_>>(), column(9));
     let reconciled = json(&cluster, "usage reconcile");
     let found = ["agrees", "closed_statements", "units"].map(|field| reconciled[field].clone());
     assert_eq!(json!(found), json!([true, 2, 20]));
+
+    // A period without a statement is corrected on the present one.
+    let last_year = period[..4].parse::<u32>().unwrap() - 1;
+    let adjust = format!("statement adjust --period {last_year}-01 --meter requests --units 1");
+    let present = json(&cluster, &format!("{adjust} {}", change("unused")));
+    assert_eq!(present, json(&cluster, &format!("statement {of}")));
+    assert_eq!(present["adjustments"][0]["units"], 1);
+}
+
+#[test]
+fn a_month_selects_its_shortened_period_too() {
+    let mut cluster = Cluster::elsewhere();
+    cluster.start_nodes();
+    let catalog = catalog();
+    let live = credential_under(&cluster, &catalog);
+    cluster.start_edge();
+    let close = |period: &str| {
+        let change = format!("--license acme-starter --reason x --idempotency-key {period}");
+        json(
+            &cluster,
+            &format!("statement close --period {period} {change}"),
+        )
+    };
+    let periods = |filter: &str| {
+        let found = json(&cluster, &format!("statement list{filter}"));
+        let found = found.as_array().unwrap().iter();
+        found
+            .map(|it| it["period"].as_str().unwrap().to_owned())
+            .collect::<Vec<_>>()
+    };
+    close("current");
+    // A billing day that is one day later makes the next period one day long.
+    let (before, rest) = catalog.split_once("billing_day = ").unwrap();
+    let (day, after) = rest.split_once('\n').unwrap();
+    let day = day.parse::<u8>().unwrap() + 1;
+    let moved = format!("{before}billing_day = {day}\n{after}");
+    std::fs::write(cluster.dir().join("moved.toml"), moved).unwrap();
+    json(&cluster, "apply -f moved.toml --reason x");
+    report(&cluster, &live, 5, 5);
+    let short = periods("").remove(0);
+    let month = &short[..7];
+    assert_ne!(short, month);
+    close(&short);
+    report(&cluster, &live, 2, 7);
+    json(&cluster, "usage seal --reason x --idempotency-key seal");
+
+    assert_eq!(periods(&format!(" --period {month}")), [month, &short]);
+    assert_eq!(periods(&format!(" --period {short}")), [&*short]);
+    for (period, records, is_open) in [(month, 2, true), (&short, 1, false)] {
+        let said = run(
+            &cluster,
+            &format!("usage export --format ndjson --statement {period}"),
+        );
+        assert_eq!(said.out().lines().count(), records, "{said}");
+        assert_eq!(said.err().contains("still open"), is_open, "{said}");
+    }
 }

@@ -4,6 +4,7 @@ use super::audit;
 use crate::base::hex;
 use crate::ledger::Ledger;
 use crate::ledger::billing::periods::BillingPeriod;
+use crate::ledger::billing::sealing::SEALED_AT_ONCE_MAX;
 use crate::ledger::billing::statement::{CORRECTIONS_PER_STATEMENT_MAX, Correction, Statement};
 use crate::ledger::billing::{GRACE_MS, RETENTION_DAYS, Settings};
 use crate::model::account::Name;
@@ -48,9 +49,8 @@ pub(super) fn apply(
             ledger.seal_now();
         }
         Checked::Close(license, period) => {
-            let name = period.name.clone();
-            ledger.close_period(license, period, author);
-            ledger.seal_statement(license, &name);
+            let mut sealable = SEALED_AT_ONCE_MAX;
+            ledger.close_period(license, period, author, &mut sealable);
         }
         Checked::Correct(license, period, correction) => {
             ledger.audit_billing(author, described);
@@ -191,8 +191,12 @@ fn check_correction<'a>(
     license: &'a Name,
     new: Correction,
 ) -> Result<Checked<'a>, AdminReply> {
+    let has_begun = || {
+        is_closed(ledger, license, &new.period)
+            || ledger.period_named(license, &new.period).is_some()
+    };
     let billing = match ledger.unclosed_period(license, &new.period) {
-        None if is_closed(ledger, license, &new.period) => ledger.period_of_adjustments(license),
+        None if has_begun() => ledger.period_of_adjustments(license),
         unclosed => unclosed,
     };
     let billing = billing.ok_or_else(|| no_period(license, &new.period))?;
@@ -200,8 +204,9 @@ fn check_correction<'a>(
         let help = "give the units to add, or a negative number to take units off";
         return Err(invalid(Problem::new("units", 0, "any other number", help)));
     }
-    if !ledger.catalog.has_meter(new.meter.as_str()) {
-        let (expected, help) = ("a meter of the catalog", "see `tollgate export`");
+    if !ledger.catalog.bills_meter(license, &new.meter) {
+        let expected = "a meter of the catalog or of the license's plans";
+        let help = "see `tollgate export`";
         return Err(invalid(Problem::new("meter", &new.meter, expected, help)));
     }
     if ledger.corrections(license, &billing).count() >= CORRECTIONS_PER_STATEMENT_MAX {

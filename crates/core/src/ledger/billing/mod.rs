@@ -28,7 +28,7 @@ use crate::model::account::{Environment, Name};
 use crate::protocol::command::UsageLine;
 use crate::protocol::version::CLUSTER_VERSION_3;
 use periods::{BillingPeriod, ClosedPeriods, PeriodKey, TotalKey};
-use sealing::UnsealedKey;
+use sealing::{SEALED_AT_ONCE_MAX, UnsealedKey};
 use serde::{Deserialize, Serialize};
 use split::{QuotaUse, Unassigned, UnassignedKey};
 use statement::Correction;
@@ -66,7 +66,7 @@ pub struct Head {
     /// A running SHA-256 over all entries. It puts their contents into the ledger's digest.
     #[serde(with = "crate::base::hex")]
     pub hash: [u8; 32],
-    /// How often an administrator has sealed usage.
+    /// How many rounds of sealing were ended before the end of their hour.
     pub seals: u64,
     /// When the cluster reached version 3, if it had usage from before then.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -74,6 +74,9 @@ pub struct Head {
     /// The next license with earlier usage whose period is still to be opened.
     #[serde(default, skip_serializing_if = "is_default")]
     pub next_to_open: Option<Name>,
+    /// The longest time by which a period was opened before its start, after an early close.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub opened_ahead_ms: u64,
 }
 
 /// The head of a ledger that has stored none. The default retention is seven years.
@@ -88,6 +91,7 @@ static FIRST_HEAD: Head = Head {
     seals: 0,
     upgraded_at: None,
     next_to_open: None,
+    opened_ahead_ms: 0,
 };
 
 /// The tables of billing.
@@ -189,8 +193,10 @@ impl Ledger {
         let mut next = Some(first);
         for _ in 0..OPENED_PER_TICK_MAX {
             let Some(license) = next.take() else { break };
-            if time >= self.closed_through(&license) {
-                self.book(&license, time);
+            if time >= self.closed_through(&license)
+                && let Some(period) = self.period_at(&license, time)
+            {
+                self.open_period(&license, &period);
             }
             next = self.license_with_usage(Some(&license)).cloned();
         }
@@ -201,8 +207,8 @@ impl Ledger {
     pub(super) fn tick_billing(&mut self) {
         if self.has_billing() {
             self.open_periods_of_upgrade();
-            self.seal_due_usage();
-            self.close_due_periods();
+            let sealed = self.seal_due_usage();
+            self.close_due_periods(SEALED_AT_ONCE_MAX.saturating_sub(sealed));
             self.retire_archive();
         }
     }

@@ -3,13 +3,15 @@
 //! A period is opened by its first usage or correction, and keeps its bounds from then on. After a
 //! change of the calendar, the next period therefore runs from the old end to a new boundary.
 //! Periods close in order, and usage from before the last closed end is billed with the next
-//! statement.
+//! statement. So is usage of a period whose grace time ended before anything opened it, because an
+//! invoice run would not see a statement that appears after that.
 
-use super::Billing;
+use super::{Billing, DAY_MS};
 use crate::base::ids::Units;
 use crate::base::tagged::Tagged;
 use crate::base::time::{HOUR_MS, LedgerTime};
 use crate::ledger::Ledger;
+use crate::ledger::period::Period;
 use crate::model::account::{Name, Window};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -42,6 +44,16 @@ impl BillingPeriod {
     }
 }
 
+/// A moment before the start of every period whose name begins with the same month as `name`, in
+/// any time zone. It is 0 if the name does not begin with a month.
+#[must_use]
+pub fn earliest_start(name: &str) -> LedgerTime {
+    let month = name.get(.."2027-01".len()).unwrap_or_default();
+    let from = Period::parse(Some(&format!("{month}-01")), None);
+    let hour = from.map_or(0, |from| from.hours().start);
+    LedgerTime(hour.saturating_mul(HOUR_MS).saturating_sub(2 * DAY_MS))
+}
+
 /// What the ledger remembers of a license's closed periods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedPeriods {
@@ -56,7 +68,7 @@ pub struct ClosedPeriods {
 pub struct TotalKey {
     /// The open period that bills the usage.
     pub statement: PeriodKey,
-    /// For late usage, the closed period in which it happened.
+    /// For late usage, the period in which it happened.
     pub late_for: Option<Name>,
     /// The meter.
     pub meter: Name,
@@ -178,21 +190,42 @@ impl Ledger {
         self.period_at(license, self.meta.time.max(self.closed_through(license)))
     }
 
-    /// The period of this name if it is not closed, even if it has had no usage.
+    /// The period of this name, whether it is open, closed or unused. It must be one of the last 120.
     #[must_use]
-    pub fn unclosed_period(&self, license: &Name, name: &Name) -> Option<BillingPeriod> {
-        if let Some(open) = self.open_periods(license).find(|it| it.name == *name) {
-            return Some(open.clone());
+    pub fn period_named(&self, license: &Name, name: &Name) -> Option<BillingPeriod> {
+        let mut known = self
+            .open_periods(license)
+            .chain(self.recently_closed(license));
+        if let Some(period) = known.find(|it| it.name == *name) {
+            return Some(period.clone());
         }
-        let closed_through = self.closed_through(license);
         let newest = self.period_of_adjustments(license);
         let periods = std::iter::successors(newest, |period| {
             self.period_at(license, LedgerTime(period.start.0.checked_sub(1)?))
         });
         periods
             .take(SEARCHED_PERIODS_MAX)
-            .take_while(|period| period.start >= closed_through)
             .find(|period| period.name == *name)
+    }
+
+    /// The period of this name if its own statement can still bill usage, even if it has had none.
+    #[must_use]
+    pub fn unclosed_period(&self, license: &Name, name: &Name) -> Option<BillingPeriod> {
+        let period = self.period_named(license, name);
+        period.filter(|period| !self.is_over(license, period))
+    }
+
+    /// True if a period is closed, or if its grace time ended before anything opened it.
+    fn is_over(&self, license: &Name, period: &BillingPeriod) -> bool {
+        let is_open = self.billing.open.contains(&(license.clone(), period.start));
+        let closes_at = period.end.plus_ms(self.billing_settings().grace_ms);
+        !is_open && (period.start < self.closed_through(license) || closes_at <= self.meta.time)
+    }
+
+    /// True if `is_wanted` accepts the license and the name of any open period.
+    pub fn has_open_period(&self, is_wanted: impl Fn(&Name, &Name) -> bool) -> bool {
+        let mut open = self.billing.open.iter();
+        open.any(|((license, _), period)| is_wanted(license, &period.name))
     }
 
     /// Opens a period that is not closed, unless it is open already.
@@ -200,6 +233,10 @@ impl Ledger {
         let key = (license.clone(), period.start);
         if !self.billing.open.contains(&key) {
             self.billing.put_open(key.clone(), period.clone());
+            let ahead_ms = period.start.0.saturating_sub(self.meta.time.0);
+            if ahead_ms > self.billing.head().opened_ahead_ms {
+                (self.billing).update_head(|head| head.opened_ahead_ms = ahead_ms);
+            }
         }
         key
     }
@@ -208,7 +245,7 @@ impl Ledger {
     /// only for an unknown license or a time beyond the year 9999.
     pub(super) fn book(&mut self, license: &Name, happened: LedgerTime) -> Option<Booking> {
         let period = self.period_at(license, happened)?;
-        let is_late = happened < self.closed_through(license);
+        let is_late = self.is_over(license, &period);
         let billing = if is_late {
             self.period_of_adjustments(license)?
         } else {
@@ -221,6 +258,14 @@ impl Ledger {
             statement: billing.name,
             is_late,
         })
+    }
+
+    /// A moment before which no usage was received for any statement of the month in which the
+    /// period with this name begins.
+    #[must_use]
+    pub fn earliest_usage_of(&self, name: &Name) -> LedgerTime {
+        let ahead_ms = self.billing.head().opened_ahead_ms;
+        LedgerTime(earliest_start(name.as_str()).0.saturating_sub(ahead_ms))
     }
 
     /// The totals on the statement of an open period.

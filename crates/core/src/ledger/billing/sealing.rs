@@ -1,7 +1,7 @@
 //! Sums usage by key, meter and hour, and seals the sums into immutable usage records.
 //!
 //! Sums belong to a [`Round`]. A new round begins with each hour and whenever an administrator
-//! seals, and the sums of earlier rounds then never change again.
+//! seals, or when a close leaves sums unsealed. The sums of earlier rounds never change again.
 
 use super::add_units;
 use super::archive::{ArchiveEntry, sha256};
@@ -24,7 +24,7 @@ pub const SEALED_AT_ONCE_MAX: usize = 2048;
 pub struct Round {
     /// The hour in which the usage was received, counted since 1970.
     pub hour: u64,
-    /// How often an administrator had sealed by then.
+    /// How many rounds had been ended before the end of their hour by then.
     pub seals: u64,
     /// A hash of the cluster's id and incarnation at that time. A sum that is restored from a backup
     /// keeps it, so its record gets the same id as before, and later usage gets other ids.
@@ -161,29 +161,56 @@ impl Ledger {
         !self.billing.unsealed.is_empty()
     }
 
+    /// True if a closed statement still has usage that is in no record, and `is_wanted` accepts its
+    /// license and period. The next ticks seal that usage.
+    pub fn is_sealing_statement(&self, is_wanted: impl Fn(&Name, &Name) -> bool) -> bool {
+        self.due_sums().any(|key| {
+            key.periods.as_ref().is_some_and(|(_, on)| {
+                is_wanted(&key.license, on)
+                    && self.open_periods(&key.license).all(|open| open.name != *on)
+            })
+        })
+    }
+
+    /// The sums of earlier rounds.
+    fn due_sums(&self) -> impl Iterator<Item = &UnsealedKey> {
+        let round = self.round();
+        let keys = self.billing.unsealed.iter().map(|(key, _)| key);
+        keys.take_while(move |key| key.round < round)
+    }
+
+    fn end_round(&mut self) {
+        (self.billing).update_head(|head| head.seals = head.seals.saturating_add(1));
+    }
+
     /// Ends the present round and begins to seal it.
     pub(in crate::ledger) fn seal_now(&mut self) {
-        (self.billing).update_head(|head| head.seals = head.seals.saturating_add(1));
+        self.end_round();
         self.seal_due_usage();
     }
 
-    pub(super) fn seal_due_usage(&mut self) {
-        let round = self.round();
-        let keys = self.billing.unsealed.iter().map(|(key, _)| key);
-        let due = keys.take_while(|key| key.round < round);
-        self.seal(due.take(SEALED_AT_ONCE_MAX).cloned().collect());
+    /// Seals sums of earlier rounds, and returns how many.
+    pub(super) fn seal_due_usage(&mut self) -> usize {
+        self.seal(self.due_sums().take(SEALED_AT_ONCE_MAX).cloned().collect())
     }
 
-    /// Seals the sums that a closed statement bills. No usage can be added to them any more, so the
-    /// round need not end.
-    pub(in crate::ledger) fn seal_statement(&mut self, license: &Name, period: &Name) {
+    /// Seals up to `most` of the sums that a closed statement bills, and returns how many. No usage
+    /// can be added to them any more, so the round ends only if the ticks must seal the rest.
+    pub(super) fn seal_statement(&mut self, license: &Name, period: &Name, most: usize) -> usize {
+        let round = self.round();
         let keys = self.unsealed_usage(license).map(|(key, _)| key);
         let billed = keys.filter(|key| key.periods.as_ref().is_some_and(|(_, on)| on == period));
-        self.seal(billed.take(SEALED_AT_ONCE_MAX).cloned().collect());
+        let billed: Vec<_> = billed.collect();
+        let now = billed.iter().copied().take(most).cloned().collect();
+        if billed.iter().skip(most).any(|key| key.round >= round) {
+            self.end_round();
+        }
+        self.seal(now)
     }
 
-    fn seal(&mut self, keys: Vec<UnsealedKey>) {
-        let mut entries = Vec::with_capacity(keys.len());
+    fn seal(&mut self, keys: Vec<UnsealedKey>) -> usize {
+        let count = keys.len();
+        let mut entries = Vec::with_capacity(count);
         for key in keys {
             let units = self.billing.unsealed.remove(&key).unwrap_or(0);
             // Only usage of a known license is summed, and licenses are never removed.
@@ -207,5 +234,6 @@ impl Ledger {
             }));
         }
         self.append_to_archive(entries);
+        count
     }
 }

@@ -138,6 +138,48 @@ struct Taker<'a> {
     settled_before: LedgerTime,
 }
 
+/// A quota's count, and where in its plan it can have counted.
+struct Reach<'a> {
+    units: Units,
+    /// Its routes, or `None` if it applies to all.
+    routes: Option<&'a BTreeSet<Name>>,
+    /// The versions of the plan that have it. There are none if the units were reported after the
+    /// license had moved here from another plan.
+    versions: BTreeSet<u32>,
+}
+
+impl Reach<'_> {
+    /// True if no unit can have counted in both quotas.
+    fn is_apart_from(&self, other: &Self) -> bool {
+        let are_known = !self.versions.is_empty() && !other.versions.is_empty();
+        let routes = self.routes.zip(other.routes);
+        (are_known && self.versions.is_disjoint(&other.versions))
+            || routes.is_some_and(|(own, other)| own.is_disjoint(other))
+    }
+}
+
+/// Begins with each quota in turn, adds the others that are apart from all chosen ones, largest
+/// first, and returns the largest of these sums.
+fn largest_sum(mut quotas: Vec<Reach<'_>>) -> Units {
+    quotas.sort_by_key(|quota| Reverse(quota.units));
+    let row = |one: &Reach<'_>| quotas.iter().map(|it| one.is_apart_from(it)).collect();
+    let apart: Vec<Vec<bool>> = quotas.iter().map(row).collect();
+    let sum_from = |(first, row): (&Reach<'_>, &Vec<bool>)| {
+        // No quota is apart from itself, so none is added twice.
+        let (mut sum, mut allowed) = (first.units, row.clone());
+        for (at, (quota, row)) in quotas.iter().zip(&apart).enumerate() {
+            if allowed.get(at) == Some(&true) {
+                sum = sum.saturating_add(quota.units);
+                for (allowed, is_apart) in allowed.iter_mut().zip(row) {
+                    *allowed &= is_apart;
+                }
+            }
+        }
+        sum
+    };
+    quotas.iter().zip(&apart).map(sum_from).max().unwrap_or(0)
+}
+
 impl Billing {
     pub(super) fn keep_remainders(&mut self, remainders: Remainders) {
         for (key, beyond) in remainders {
@@ -311,22 +353,18 @@ impl Ledger {
     }
 
     /// Combines the counts of several quotas without counting a unit twice. Quotas add up only if
-    /// they cannot have counted the same unit, because they belong to different plans or share no
-    /// route. Otherwise the largest count stands for all of them.
+    /// they cannot have counted the same unit: they belong to different plans, share no route, or
+    /// are in no version of their plan together. Otherwise the largest count stands for all of them.
     fn count_once(&self, quotas: &[QuotaUse], pick: fn(&Beyond) -> Units) -> Units {
         let plans: BTreeSet<&Name> = quotas.iter().map(|quota| &quota.plan).collect();
         let of_plan = |plan: &Name| {
-            let mut own: Vec<_> = quotas.iter().filter(|it| it.plan == *plan).collect();
-            own.sort_by_key(|quota| Reverse(pick(&quota.beyond)));
-            let (mut covered, mut sum) = (BTreeSet::new(), 0_u64);
-            for quota in &own {
-                let routes = self.catalog.routes_of_limit(plan, &quota.limit);
-                if let Some(routes) = routes.filter(|routes| routes.is_disjoint(&covered)) {
-                    covered.extend(routes.iter().cloned());
-                    sum = sum.saturating_add(pick(&quota.beyond));
-                }
-            }
-            own.first().map_or(0, |quota| pick(&quota.beyond)).max(sum)
+            let own = quotas.iter().filter(|it| it.plan == *plan);
+            let reach = |it: &QuotaUse| Reach {
+                units: pick(&it.beyond),
+                routes: self.catalog.routes_of_limit(plan, &it.limit),
+                versions: self.catalog.versions_with_limit(plan, &it.limit),
+            };
+            largest_sum(own.map(reach).collect())
         };
         plans
             .into_iter()

@@ -11,6 +11,8 @@ use crate::protocol::billing::Part;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+/// The bytes that precede a statement's JSON in its hash.
+pub const HASH_PREFIX: &[u8] = b"tollgate-statement-1\0";
 /// The most corrections that one statement bills.
 pub const CORRECTIONS_PER_STATEMENT_MAX: usize = 1000;
 /// The most statements that one `Tick` closes. It closes fewer if they have many lines.
@@ -47,7 +49,13 @@ impl Statement {
     /// The SHA-256 of the whole statement, which the audit entry of its closing holds.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
-        sha256(b"tollgate-statement-1\0", self)
+        sha256(HASH_PREFIX, self)
+    }
+
+    /// The JSON that follows [`HASH_PREFIX`] in the statement's hash.
+    #[must_use]
+    pub fn hashed_json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
     }
 
     /// Divides the statement into entries that each fit into a stored record.
@@ -131,11 +139,10 @@ impl Ledger {
             lines.push(match &key.late_for {
                 None => Line::Usage(self.split_total((key, units), Some(period), remainders)),
                 Some(name) => {
-                    let mut closed = self.recently_closed(license).iter();
-                    let closed = closed.find(|period| period.name == *name);
+                    let own = self.period_named(license, name);
                     Line::Late {
                         period: name.clone(),
-                        usage: self.split_total((key, units), closed, remainders),
+                        usage: self.split_total((key, units), own.as_ref(), remainders),
                     }
                 }
             });
@@ -179,13 +186,15 @@ impl Ledger {
         self.billing.corrections.put(key, Tagged(correction));
     }
 
-    /// Closes a period before which the license has no open one. Returns the number of entries that
-    /// the statement takes in the archive.
+    /// Closes a period before which the license has no open one. It seals up to `sealable` sums of
+    /// the statement and subtracts them from that number. Returns the number of entries that the
+    /// statement takes in the archive.
     pub(in crate::ledger) fn close_period(
         &mut self,
         license: &Name,
         period: BillingPeriod,
         (by, reason): (&Name, &Arc<str>),
+        sealable: &mut usize,
     ) -> usize {
         let mut remainders = Remainders::new();
         let Some(mut statement) = self.build_statement(license, &period, &mut remainders) else {
@@ -202,10 +211,12 @@ impl Ledger {
         self.remove_lines(license, &period);
         self.audit_closing(&statement, (by, reason));
         let number = self.archive_newest().saturating_add(1);
+        let name = period.name.clone();
         self.billing.note_closed(license, period, number);
         let entries = statement.into_entries();
         let count = entries.len();
         self.append_to_archive(entries);
+        *sealable = sealable.saturating_sub(self.seal_statement(license, &name, *sealable));
         count
     }
 
@@ -225,7 +236,8 @@ impl Ledger {
         }
     }
 
-    pub(super) fn close_due_periods(&mut self) {
+    /// Closes periods whose grace time is over, and seals up to `sealable` of their sums.
+    pub(super) fn close_due_periods(&mut self, mut sealable: usize) {
         let mut room = CLOSED_PER_TICK_MAX;
         while room > 0
             && let Some((license, period)) = self.next_due_period()
@@ -235,7 +247,8 @@ impl Ledger {
                 unreachable!("this is a valid name");
             };
             let reason = "the period has ended and its grace time is over".into();
-            room = room.saturating_sub(self.close_period(&license, period, (&by, &reason)));
+            let entries = self.close_period(&license, period, (&by, &reason), &mut sealable);
+            room = room.saturating_sub(entries);
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::cli::output::{Failure, Format, number, show, verbatim, warn};
 use crate::commands::unknown_filter::warn_if_unknown;
 use serde::Serialize;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -22,6 +23,9 @@ struct Exported {
     records: u64,
     /// The number of the last record, for `--after`.
     last: Option<u64>,
+    /// Why the records may not add up to the statements that were asked for.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    warnings: BTreeSet<String>,
 }
 
 pub(super) async fn run(format: Format, args: &UsageExport) -> Result<(), Failure> {
@@ -36,6 +40,9 @@ pub(super) async fn run(format: Format, args: &UsageExport) -> Result<(), Failur
             export(&client, args, print).await?
         }
     };
+    for warning in &exported.warnings {
+        warn(warning);
+    }
     if exported.records == 0 {
         warn_if_unknown(&client, "customer", args.customer.as_deref()).await;
         warn_if_unknown(&client, "license", args.license.as_deref()).await;
@@ -108,6 +115,7 @@ async fn export(
         if !text.is_empty() {
             write(&std::mem::take(&mut text))?;
         }
+        exported.warnings.extend(found.warnings);
         after = found.next;
         if after.is_none() {
             return Ok(exported);

@@ -1,6 +1,7 @@
 //! `tollgate usage` and its subcommands, which export, seal and reconcile usage records.
 
 mod export;
+mod hashed;
 mod reconcile;
 
 use super::change::post;

@@ -4,7 +4,7 @@
 //! The ledger's totals are read first. They name the newest entry of the archive at their moment,
 //! and later entries are ignored, so usage that arrives meanwhile causes no difference.
 
-use super::page;
+use super::{hashed, page};
 use crate::admin::client::AdminClient;
 use crate::admin::responses::filtered;
 use crate::cli::output::{Failure, Format, number, show};
@@ -116,6 +116,10 @@ impl Comparison {
             return;
         };
         self.report.closed_statements += 1;
+        if let Err(difference) = hashed::check(statement, closing) {
+            let difference = format!("{license}, period {period}: {difference}");
+            self.report.differences.push(difference);
+        }
         let audited = (
             format!("statement/{license}/{period}"),
             closing.hash.clone(),
@@ -218,8 +222,9 @@ async fn compare(client: &AdminClient, license: Option<&str>) -> Result<Report, 
             break;
         }
     }
+    let statements = filtered(&path("statements"), &[("hashed_json", Some("true"))]);
     loop {
-        let found: StatementPage = page(client, &path("statements"), after.as_deref()).await?;
+        let found: StatementPage = page(client, &statements, after.as_deref()).await?;
         for statement in &found.statements {
             comparison.add_statement(statement);
         }
