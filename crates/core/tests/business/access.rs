@@ -289,6 +289,37 @@ fn the_policy_protects_itself_and_revocations_never_wait() {
 }
 
 #[test]
+fn a_request_is_void_once_the_policy_covers_more_of_it() {
+    let mut world = World::new(&[Kind::Licenses]);
+    let file = json!({ "plan": [plan("free", 20)], "license": [license_on("pro")] });
+    let id = pending(world.send("ann", apply(file)));
+    let stricter = AccessChange::SetPolicy([Kind::Licenses, Kind::Plans].into());
+    let stricter = pending(world.send("ann", stricter));
+    assert_done(&world.approve("bob", stricter));
+    assert_says(&world.approve("bob", id), "covers more");
+    assert_eq!(world.plan_of_license(), "free");
+}
+
+#[test]
+fn revoking_a_token_voids_the_requests_of_its_expired_children() {
+    let mut world = World::new(&[Kind::Keys]);
+    world.token(ANN, "leaked", AdminRole::Admin);
+    let child = NewToken {
+        id: name("child"),
+        name: name("t"),
+        role: AdminRole::Admin,
+        sha256: [8; 32],
+        lifetime_ms: DAY_MS,
+        caller_role: AdminRole::Admin,
+    };
+    world.send("token:t:leaked", AccessChange::CreateToken(child));
+    let id = pending(world.send("token:t:child", new_key("k")));
+    world.now += 2 * DAY_MS;
+    assert_done(&world.revoke(ANN, "leaked"));
+    assert_says(&world.approve("bob", id), "was revoked");
+}
+
+#[test]
 fn an_invalid_change_is_refused_at_once_and_a_credit_is_added_when_it_is_approved() {
     let mut world = World::new(&[Kind::Credits]);
     let credit = |units| NewCredit {

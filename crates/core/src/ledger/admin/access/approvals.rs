@@ -5,6 +5,7 @@
 
 use super::records::{ChangeRequest, Decision, Outcome};
 use super::requests::{self, REQUEST_TTL_MS};
+use super::tokens::TOKENS_MAX;
 use super::{done, kinds, policy, preview};
 use crate::base::hex;
 use crate::ledger::Ledger;
@@ -165,10 +166,19 @@ fn carry_out(ledger: &mut Ledger, request: &ChangeRequest) -> Result<(), String>
     };
     // A token that has merely expired, such as that of a CI job, leaves its requests standing.
     let token = ledger.token_of(&request.author);
-    if token.is_some_and(|token| token.revoked.is_some()) {
-        return Err("the token that requested it was revoked".to_owned());
+    let chain = std::iter::successors(token, |token| ledger.token(token.parent.as_ref()?));
+    if chain.take(TOKENS_MAX).any(|token| token.revoked.is_some()) {
+        return Err(
+            "the token that requested it, or one that created that token, was revoked".to_owned(),
+        );
     }
     let diff = preview::preview(ledger, &command, request.created).map_err(|it| refusal(&it))?;
+    // The request's kinds decide which roles may approve it.
+    let mut protected = &kinds::of_change(&command.change) & &policy::protected(ledger);
+    protected.retain(|kind| diff.iter().any(|it| kinds::may_be(&it.resource, *kind)));
+    if !protected.is_subset(&request.kinds) {
+        return Err("the approval policy now covers more of it".to_owned());
+    }
     if preview::sha256(&diff) != request.diff_sha256 {
         let mut pairs = ledger.pinned_diff(request.id).zip(&diff);
         let differing = pairs.find(|(pinned, new)| pinned != new);
