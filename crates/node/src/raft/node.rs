@@ -23,7 +23,8 @@ use super::membership::is_one_behind;
 use super::message::{self, Answer, Call};
 use super::network::Factory;
 use super::proposer::{self, Leader, Proposer, Queue};
-use super::settings::{Settings, SettingsError};
+
+use super::settings::{Settings, SettingsError, intervals_between_snapshots};
 use super::transport::{Peer, Transport};
 use super::types::{Raft, TypeConfig};
 use crate::base::fatal;
@@ -417,7 +418,9 @@ async fn look_after(
             return;
         }
         let bytes = store.appended_bytes();
+        let intervals = intervals_between_snapshots(store.snapshot_bytes());
         let has_grown = |times: u64| {
+            let times = times.saturating_mul(intervals);
             let entries = last.saturating_sub(snapshot.max(asked_index));
             bytes - asked_bytes >= settings.snapshot_bytes.saturating_mul(times)
                 || entries >= settings.snapshot_entries.saturating_mul(times)

@@ -61,6 +61,13 @@ pub struct SettingsError {
 /// Entries in one append call; the bytes are bounded by [`crate::storage::READ_BYTES_MAX`].
 const ENTRIES_PER_APPEND_MAX: u64 = 256;
 
+/// How many of the configured intervals pass between two snapshots of this size: one for every full
+/// 256 MiB. A snapshot contains the whole archive and audit log, so without this the cost of writing
+/// them would grow with the cluster's age.
+pub(super) fn intervals_between_snapshots(snapshot_bytes: u64) -> u64 {
+    (snapshot_bytes / (256 << 20)).max(1)
+}
+
 /// A snapshot is sent and installed within this, or sent again.
 pub(super) const SNAPSHOT_DEADLINE_MS: u64 = 10 * 60 * 1000;
 

@@ -325,6 +325,12 @@ impl Store {
         self.shared.appended_bytes.load(Ordering::Relaxed)
     }
 
+    /// The size of the newest snapshot in bytes, or 0 if there is none.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        let snapshot = self.shared.current_snapshot();
+        snapshot.as_ref().map_or(0, SnapshotFile::bytes)
+    }
+
     /// Receives the reason if storage fails outside a call from openraft. The node must then stop.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
