@@ -212,4 +212,7 @@ pub struct Rejected {
     pub summary: String,
     /// Why it could not be delivered.
     pub error: String,
+    /// True if an earlier attempt may have arrived, so that sending it again could bill it twice.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub in_doubt: bool,
 }

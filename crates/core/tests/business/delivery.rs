@@ -179,6 +179,7 @@ fn events_are_kept_until_they_are_delivered_or_discarded_and_a_report_counts_onc
         id: "evt_2".into(),
         summary: "license_expired of c1".into(),
         error: "the receiver answered 400".into(),
+        in_doubt: true,
     };
     let report = Command::Delivery(Box::new(Tagged(DeliveryReport {
         id: app(),
@@ -199,6 +200,12 @@ fn events_are_kept_until_they_are_delivered_or_discarded_and_a_report_counts_onc
     );
     book.tick(100);
     assert_eq!(book.oldest_event(), 2);
+
+    // The item may have arrived, so it is sent again only if it is named.
+    let all = book.change(DestinationAction::Retry(None));
+    assert!(matches!(all, AdminReply::Unchanged { .. }), "{all:?}");
+    let named = book.change(DestinationAction::Retry(Some([2].into())));
+    assert!(matches!(named, AdminReply::Done { .. }), "{named:?}");
 
     let wrong = book.change(DestinationAction::Discard(Some([2, 3].into())));
     assert!(matches!(wrong, AdminReply::Invalid(_)), "{wrong:?}");

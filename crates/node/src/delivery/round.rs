@@ -56,6 +56,7 @@ impl Item {
             id: self.id.clone(),
             summary: one_line(&self.summary),
             error: one_line(error),
+            in_doubt: false,
         };
         (self.number, rejected)
     }
@@ -339,7 +340,10 @@ impl<'a> Round<'a> {
                     break;
                 }
             }
-            report.unconfirmed.remove(&number);
+            let was_unconfirmed = report.unconfirmed.remove(&number).is_some();
+            if let Some(rejected) = report.rejected.get_mut(&number) {
+                rejected.in_doubt = was_unconfirmed;
+            }
         }
         report
     }

@@ -56,6 +56,7 @@ fn rejected() -> Rejected {
         id: "u1".into(),
         summary: "7 requests".into(),
         error: "no".into(),
+        in_doubt: true,
     }
 }
 

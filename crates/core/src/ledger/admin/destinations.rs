@@ -66,6 +66,14 @@ pub(super) fn apply(
             new.map(|new| new.map(|new| update(ledger, id, &old, new)))
         }
         (DestinationAction::Delete, Some(old)) => Ok(Some(delete(ledger, id, &old))),
+        (DestinationAction::Retry(None), Some(_)) => {
+            // A record that may have been billed already is sent again only if it is named.
+            let safe = ledger
+                .rejections_after(id, 0)
+                .filter(|it| !it.1.item.in_doubt);
+            let numbers: Vec<u64> = safe.map(|it| it.0).collect();
+            Ok(retry(ledger, id, &numbers))
+        }
         (DestinationAction::Retry(numbers), Some(_)) => {
             select(ledger, id, numbers.as_ref()).map(|numbers| retry(ledger, id, &numbers))
         }
