@@ -652,8 +652,18 @@ fn quotas_that_are_in_no_version_of_the_plan_together_add_up() {
 #[test]
 fn a_meter_that_only_a_plan_names_can_be_corrected() {
     // Only plans of cluster version 1 can name a meter that is not declared.
-    let limit = quota("month", "license", 10, "month", "").replace("requests", "tokens");
-    let mut book = Book::at_version(1, &limit);
+    let mut book = Book::at_version(1, &quota("month", "license", 10, "month", ""));
+    let mut limits = book
+        .ledger
+        .catalog()
+        .newest_plan("p")
+        .unwrap()
+        .limits
+        .clone();
+    (limits[0].name, limits[0].meter) = (name("tokens"), name("tokens"));
+    let id = name("p");
+    let items = vec![tollgate_core::admin::Item::Plan { id, limits }];
+    book.change(Change::Apply { items });
     book.change(Change::RaiseClusterVersion { to: 3 });
     let of = |meter| BillingChange::Correct {
         license: name("a"),
@@ -676,15 +686,15 @@ fn the_records_of_a_month_begin_after_older_ones_unless_it_was_opened_early() {
         book.ledger.archive_number_at(time)
     };
     book.used("a-live", 1);
-    book.pass_to(time("2027-03-10T00:00:00Z"));
+    book.pass_to(time("2027-02-10T00:00:00Z"));
     let older = book.ledger.archive_newest();
     book.used("a-live", 1);
     book.change(BillingChange::Seal);
     assert_eq!(
-        (first(&book, "2027-01"), first(&book, "2027-03")),
+        (first(&book, "2027-01"), first(&book, "2027-02")),
         (1, older + 1)
     );
-    for month in ["2027-03", "2027-04", "2027-05", "2027-06"] {
+    for month in ["2027-02", "2027-03", "2027-04", "2027-05", "2027-06"] {
         book.change(close("a", month));
     }
     book.used("a-live", 1);
