@@ -682,7 +682,7 @@ fn recorded(records: &[JournalRecord]) -> Units {
             }
             JournalRecord::Checkpoint { seq, spent, .. } => checkpoint = (seq.0, units(spent)),
             JournalRecord::DatedCheckpoint(dated) => {
-                checkpoint = (dated.seq.0, units(&dated.spent))
+                checkpoint = (dated.seq.0, units(&dated.spent));
             }
             JournalRecord::Acknowledged(_) => {}
         }

@@ -152,8 +152,8 @@ fn entry(resource: String, before: Option<Value>, after: Option<Value>) -> Diffe
             (Some(_), None) => Action::Remove,
         },
         resource: resource.into(),
-        before: before.as_ref().map(audit::whole),
-        after: after.as_ref().map(audit::whole),
+        before: before.map(|value| audit::whole(&value)),
+        after: after.map(|value| audit::whole(&value)),
     }
 }
 

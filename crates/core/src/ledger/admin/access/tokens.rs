@@ -72,8 +72,8 @@ impl Ledger {
     }
 }
 
-fn invalid(field: &str, found: impl ToString, expected: String, help: &str) -> AdminReply {
-    AdminReply::Invalid(vec![Problem::new(field, found.to_string(), expected, help)])
+fn invalid(field: &str, found: impl std::fmt::Display, expected: String, help: &str) -> AdminReply {
+    AdminReply::Invalid(vec![Problem::new(field, found, expected, help)])
 }
 
 /// Validates a new token, and returns the record that creating it would store.
