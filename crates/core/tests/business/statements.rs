@@ -686,8 +686,11 @@ fn the_records_of_a_month_begin_after_older_ones_unless_it_was_opened_early() {
         book.ledger.archive_number_at(time)
     };
     book.used("a-live", 1);
-    book.pass_to(time("2027-02-10T00:00:00Z"));
+    // This tick seals January's record on a day of January.
+    book.pass_to(time("2027-01-11T00:00:00Z"));
     let older = book.ledger.archive_newest();
+    assert_eq!(older, 1);
+    book.pass_to(time("2027-02-10T00:00:00Z"));
     book.used("a-live", 1);
     book.change(BillingChange::Seal);
     assert_eq!(
