@@ -20,6 +20,7 @@ const ARCHIVES: &[(&str, u32)] = &[
     // This one is from release 0.1.0.
     ("format-4.tar.gz", 1),
     ("format-5.tar.gz", 2),
+    ("cluster-version-3.tar.gz", 3),
 ];
 
 /// An unpacked archive with new certificates.
