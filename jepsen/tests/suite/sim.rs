@@ -14,7 +14,7 @@ fn the_same_seed_gives_the_same_trace() {
 
 /// Seeds that once broke a promise. What they found earlier, before the model changed, is in the core's
 /// `found_by_simulation`.
-const FOUND: [u64; 10] = [
+const FOUND: [u64; 12] = [
     // An account prepared for its next window, which began sooner than thought, kept units from recalls.
     141_203_167_818_134,
     // What an edge was granted just before it slept for hours was nobody's.
@@ -31,6 +31,9 @@ const FOUND: [u64; 10] = [
     7135,
     8592,
     8737,
+    // It repeated the surrender to an issuer that had forgotten the opening.
+    4192,
+    6432,
 ];
 
 #[test]

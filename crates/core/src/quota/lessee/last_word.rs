@@ -13,7 +13,6 @@ use crate::protocol::message::{AnswerLine, LeaseLine, LeaseState};
 pub(super) struct LastWord {
     pub(super) epoch: Epoch,
     pub(super) lease_no: LeaseNo,
-    pub(super) carried: Units,
     pub(super) granted_seen: Units,
     pub(super) surrendered_total: Units,
     /// The unanswered units of this opening and of earlier ones in the same epoch. Once the issuer
@@ -23,11 +22,14 @@ pub(super) struct LastWord {
 
 impl LastWord {
     /// The line that repeats the surrender and ends the opening.
+    ///
+    /// It states no carried units. An issuer that remembers the opening knows them, and counts each
+    /// unit once. One that has forgotten it may have counted the surrender already, and takes nothing.
     pub(super) fn line(&self, account: &AccountId) -> LeaseLine {
         LeaseLine {
             account: account.clone(),
             lease_no: self.lease_no,
-            carried: self.carried,
+            carried: 0,
             want_total: self.granted_seen,
             need_total: 0,
             surrendered_total: self.surrendered_total,
@@ -39,8 +41,11 @@ impl LastWord {
     /// True if the answer shows that the issuer has taken the whole surrender, or never will.
     pub(super) fn is_settled_by(&self, epoch: Epoch, line: &AnswerLine) -> bool {
         // `Stale` repeats the total of the line that it rejects.
+        let is_taken = line.surrendered_total >= self.surrendered_total;
+        let is_forgotten = line.state == LeaseState::Closed
+            && (line.granted_total, line.surrendered_total) == (0, 0);
         matches!(line.state, LeaseState::Closed | LeaseState::Stale)
-            && line.surrendered_total >= self.surrendered_total
+            && (is_taken || is_forgotten)
             && (epoch, line.lease_no) == (self.epoch, self.lease_no)
     }
 }

@@ -202,7 +202,6 @@ impl<C: Cell> Row<C> {
             self.last_word = Some(LastWord {
                 epoch,
                 lease_no: self.lease_no,
-                carried: self.carried,
                 granted_seen: self.granted_seen,
                 surrendered_total: self.surrender_said,
                 unanswered: unanswered.saturating_add(self.unanswered(epoch)),
