@@ -1,7 +1,7 @@
 //! The endpoints that create, read, list and update the resources of the catalog one at a time.
 //!
 //! A request is turned into a small catalog file, which is validated and applied like any other.
-//! [`write`] does that, and [`resource`] says how each kind of resource appears in such a file.
+//! [`mod@write`] does that, and [`resource`] says how each kind of resource appears in such a file.
 
 mod create;
 mod get;
