@@ -445,6 +445,8 @@ async fn metrics_have_the_released_names_types_and_labels() {
     let mut series: Vec<_> = page
         .lines()
         .filter(|line| !line.starts_with("# HELP "))
+        // These exist only on Linux. The end-to-end test of monitoring covers them.
+        .filter(|line| !line.trim_start_matches("# TYPE ").starts_with("process_"))
         // A fake edge has no certificates. The node's test covers this metric.
         .filter(|line| !line.contains("tollgate_certificate_expires"))
         .map(|line| match line.rsplit_once(' ') {
@@ -453,8 +455,11 @@ async fn metrics_have_the_released_names_types_and_labels() {
         })
         .collect();
     series.sort_unstable();
-    let released: Vec<_> = include_str!("released_series.txt").lines().collect();
-    assert_eq!(series, released);
+    let released = include_str!("released_series.txt").lines();
+    let added = ["# TYPE tollgate_refusals_total counter"];
+    let mut expected: Vec<_> = released.chain(added).collect();
+    expected.sort_unstable();
+    assert_eq!(series, expected);
 }
 
 #[tokio::test]

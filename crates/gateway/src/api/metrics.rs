@@ -1,7 +1,7 @@
 //! An edge's `/metrics` page.
 //!
-//! The HTTP API counts its responses and the duration of checks. All other values come from the
-//! edge. No label names a customer, key or account, because their number is unbounded.
+//! The adapters count responses, refusals and the duration of checks. Most other values come from
+//! the edge. No label names a customer, key or account, because their number is unbounded.
 
 use super::AppState;
 use axum::extract::State;
@@ -50,9 +50,10 @@ impl Metrics {
 }
 
 pub(crate) async fn page<E: Checks>(State(state): State<Arc<AppState<E>>>) -> Page {
-    let (status, counts) = (state.edge.status(), state.edge.check_counts());
     let mut page = Page::default();
     page.build_info();
+    page.process().await;
+    let (status, counts) = (state.edge.status(), state.edge.check_counts());
     let checks = counts.iter().map(|(reason, count)| {
         let verdict = ("verdict", reason.verdict().to_string());
         (vec![verdict, ("reason", reason.to_string())], count)
@@ -66,6 +67,11 @@ pub(crate) async fn page<E: Checks>(State(state): State<Arc<AppState<E>>>) -> Pa
         "tollgate_check_duration_seconds",
         "Time from parsing a request to deciding it.",
         &state.metrics.check_duration,
+    );
+    page.counters(
+        "tollgate_refusals_total",
+        "Requests that a limit refused, by plan and limit.",
+        state.abuse.refusals.series(),
     );
     let shadowed = state
         .edge

@@ -17,10 +17,12 @@ fn load(counter: &AtomicU64) -> u64 {
 pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> Page {
     let mut page = Page::default();
     page.build_info();
+    page.process().await;
     raft(&mut page, &state);
     storage(&mut page, &state);
     ledger(&mut page, &state);
     issuer(&mut page, &state);
+    state.latency.add_metrics(&mut page);
     super::delivery::add_metrics(&mut page, &state);
     let serving = state.serving.borrow().clone();
     page.gauge(
@@ -89,6 +91,11 @@ fn raft(page: &mut Page, state: &AdminState) {
         "1 while a snapshot is being received or installed, otherwise 0.",
         transfer.is_under_way,
     );
+    page.histogram(
+        "tollgate_raft_commit_duration_seconds",
+        "Time that this node took, as the leader, to commit and apply a round of log entries.",
+        state.raft.commit_duration(),
+    );
 }
 
 fn storage(page: &mut Page, state: &AdminState) {
@@ -102,7 +109,15 @@ fn storage(page: &mut Page, state: &AdminState) {
         "Bytes appended to the log.",
         state.store.appended_bytes(),
     );
-    if let (Some(free), _) = status::disk(state) {
+    let (free, size) = status::disk(state);
+    if let Some(size) = size {
+        page.gauge(
+            "tollgate_disk_size_bytes",
+            "Size of the file system of the data directory.",
+            size,
+        );
+    }
+    if let Some(free) = free {
         page.gauge(
             "tollgate_disk_free_bytes",
             "Free space on the file system of the data directory.",

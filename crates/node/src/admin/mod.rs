@@ -20,6 +20,7 @@ mod console;
 mod credentials;
 mod delivery;
 mod keys;
+mod latency;
 mod listings;
 mod lost;
 mod metrics;
@@ -39,6 +40,7 @@ mod version;
 mod write_off;
 
 pub(crate) use billing::event_row;
+pub(crate) use latency::Latency;
 
 use crate::base::fatal::Fatal;
 use crate::base::pepper::Pepper;
@@ -126,6 +128,7 @@ pub struct AdminState {
     /// Whether the admin listener also speaks plain HTTP to loopback peers.
     pub(crate) plain_http_on_loopback: bool,
     pub(crate) recording: Arc<access::Recording>,
+    pub(crate) latency: Latency,
     pub(crate) node: NodeId,
     pub(crate) ledger: SharedLedger,
     pub(crate) consensus: Arc<dyn Consensus>,
@@ -207,6 +210,10 @@ pub async fn serve(listener: AdminListener, tls: Tls, state: Arc<AdminState>, fa
         .layer(middleware::from_fn_with_state(
             state.clone(),
             access::authenticate,
+        ))
+        .layer(middleware::from_fn_with_state(
+            state.clone(),
+            latency::measure,
         ))
         // Routes that are merged below this line need no authentication.
         .merge(console::routes())

@@ -15,6 +15,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tollgate_core::ids::NodeId;
 use tollgate_core::time::LedgerTime;
+use tollgate_http::metrics::Histogram;
 use tollgate_wire::frame::Class;
 
 use super::heartbeat;
@@ -69,6 +70,7 @@ struct Shared {
     raft: Raft,
     inbound: Inbound,
     queue: Queue,
+    commit_duration: Histogram,
     transport: Arc<dyn Transport>,
     leader: watch::Receiver<Leader>,
     standing: watch::Receiver<Standing>,
@@ -135,12 +137,14 @@ impl RaftNode {
                 stopping.clone(),
             );
             tasks.spawn(guard("the heartbeat timer", Box::pin(beating)));
+            let commit_duration = Histogram::new(proposer::COMMIT_BUCKETS);
             let proposer = Proposer {
                 raft: raft.clone(),
                 transport: transport.clone(),
                 hooks: hooks.clone(),
                 leader: leader.clone(),
                 stopping,
+                commit_duration: commit_duration.clone(),
             };
             tasks.spawn(guard("the proposer", Box::pin(proposer.run(incoming))));
             let inbound = Inbound {
@@ -155,6 +159,7 @@ impl RaftNode {
                 raft,
                 inbound,
                 queue,
+                commit_duration,
                 transport,
                 leader,
                 standing,
@@ -179,6 +184,11 @@ impl RaftNode {
     #[must_use]
     pub fn raft(&self) -> &Raft {
         &self.shared.raft
+    }
+
+    /// How long this node's rounds of log entries took while it was the leader.
+    pub(crate) fn commit_duration(&self) -> &Histogram {
+        &self.shared.commit_duration
     }
 
     /// Receives the reason if this node has to stop. The process must then end.

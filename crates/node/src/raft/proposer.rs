@@ -22,6 +22,7 @@ use openraft::errors::{ClientWriteError, Fatal};
 use serde_bytes::{ByteBuf, Bytes};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
+use tollgate_http::metrics::Histogram;
 use tollgate_wire::frame::Class;
 
 use super::message::{self, Answer, Call, Fate};
@@ -60,6 +61,12 @@ const _: () = assert!(TAKE_DEADLINE.as_millis() < PROPOSE_DEADLINE.as_millis());
 
 /// How long a round may take to be committed and applied before its outcome counts as unknown.
 const COMMIT_DEADLINE: Duration = Duration::from_millis(2500);
+
+/// The upper bounds of the buckets of `tollgate_raft_commit_duration_seconds`. The last is
+/// [`COMMIT_DEADLINE`].
+pub(super) const COMMIT_BUCKETS: &[&str] = &[
+    "0.0005", "0.001", "0.0025", "0.005", "0.01", "0.025", "0.05", "0.1", "0.25", "0.5", "1", "2.5",
+];
 
 /// The pause after a round that no leader accepted. A change of leader ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -268,6 +275,7 @@ pub(crate) struct Proposer {
     pub(crate) hooks: Hooks,
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) stopping: watch::Receiver<bool>,
+    pub(crate) commit_duration: Histogram,
 }
 
 impl Proposer {
@@ -349,6 +357,7 @@ impl Proposer {
             return None;
         }
         let deadline = round_deadline(rounds.iter().flatten(), COMMIT_DEADLINE);
+        let began = Instant::now();
         let mut untaken = None;
         match tokio::time::timeout_at(deadline, self.raft.client_write_many(entries)).await {
             Ok(Ok(mut results)) => {
@@ -375,6 +384,10 @@ impl Proposer {
             Err(_) => rounds
                 .into_iter()
                 .for_each(|jobs| fail(jobs, &unknown(&no_commit()))),
+        }
+        // A round that timed out counts too. Otherwise a stalled disk would not show at all.
+        if untaken.is_none() {
+            self.commit_duration.observe(began.elapsed());
         }
         untaken
     }

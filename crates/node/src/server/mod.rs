@@ -259,6 +259,7 @@ impl Server {
                 cluster,
                 plain_http_on_loopback: config.admin.plain_http_on_loopback,
                 recording: Arc::default(),
+                latency: admin::Latency::default(),
                 node,
                 ledger,
                 proposer: Proposer::new(consensus.clone()),

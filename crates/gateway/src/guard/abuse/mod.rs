@@ -5,6 +5,7 @@
 
 mod networks;
 mod penalty_box;
+mod refusal_counts;
 
 pub(crate) use networks::THRESHOLD_DEFAULT as MANY_NETWORKS_DEFAULT;
 pub use penalty_box::PenaltyBoxConfig;
@@ -13,14 +14,16 @@ use super::SettingError;
 use super::reply::rounded;
 use networks::NetworkWatch;
 use penalty_box::PenaltyBox;
+use refusal_counts::RefusalCounts;
 use std::sync::Arc;
 use std::time::Instant;
 use tollgate_edge::{Decision, Edge, Identity, Reason, Request};
 
-/// The penalty box and the count of each key's networks. Clones share them.
+/// The penalty box, the counts of refusals and the count of each key's networks. Clones share them.
 #[derive(Clone)]
 pub(crate) struct AbuseGuard {
     pub(crate) penalty_box: Option<Arc<PenaltyBox>>,
+    pub(crate) refusals: Arc<RefusalCounts>,
     networks: Option<Arc<NetworkWatch>>,
 }
 
@@ -28,6 +31,7 @@ impl Default for AbuseGuard {
     fn default() -> Self {
         Self {
             penalty_box: None,
+            refusals: Arc::default(),
             networks: Some(Arc::new(NetworkWatch::new(MANY_NETWORKS_DEFAULT))),
         }
     }
@@ -109,6 +113,22 @@ impl Screened<'_> {
         decision
     }
 
+    /// If a limit made this refusal, counts it for the metrics and against the caller.
+    #[cold]
+    fn note_refusal(&self, decision: &Decision) {
+        let (Some(plan), Some(limit)) = (decision.plan(), decision.refused_by()) else {
+            return;
+        };
+        self.guard.refusals.count(plan, limit);
+        if let Some(penalty_box) = &self.guard.penalty_box {
+            let caller = self.edge.on(&self.request).caller_id();
+            if penalty_box.count_refusal(Instant::now(), caller, &self.request, decision) {
+                let key = decision.key().map(|key| key.as_str());
+                tracing::debug!(key, "a caller was put in the penalty box");
+            }
+        }
+    }
+
     /// Takes note of the decision, and completes it.
     pub(crate) fn finish(&self, decision: Decision) -> Decision {
         let Self {
@@ -117,15 +137,8 @@ impl Screened<'_> {
             request,
             ..
         } = self;
-        if let Some(penalty_box) = &guard.penalty_box
-            && !decision.is_allowed()
-            && decision.refused_by().is_some()
-        {
-            let caller = edge.on(request).caller_id();
-            if penalty_box.count_refusal(Instant::now(), caller, request, &decision) {
-                let key = decision.key().map(|key| key.as_str());
-                tracing::debug!(key, "a caller was put in the penalty box");
-            }
+        if !decision.is_allowed() {
+            self.note_refusal(&decision);
         }
         if let (Some(penalty_box), Some(_)) = (&guard.penalty_box, &self.penalty)
             && decision.reason() == Reason::RateLimited

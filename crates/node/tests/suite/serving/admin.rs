@@ -347,6 +347,8 @@ async fn metrics_have_the_released_names_types_and_labels() {
     let mut series: Vec<_> = page
         .lines()
         .filter(|line| !line.starts_with("# HELP "))
+        // These exist only on Linux. The end-to-end test of monitoring covers them.
+        .filter(|line| !line.trim_start_matches("# TYPE ").starts_with("process_"))
         .map(|line| match line.rsplit_once(' ') {
             Some((series, _value)) if !line.starts_with('#') => series,
             _ => line,

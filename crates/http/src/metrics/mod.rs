@@ -8,6 +8,8 @@
 //! counter's `# TYPE` line lacks the `_total` suffix, and bucket bounds are spelled differently
 //! (`1.0` for `1`). This module keeps the released form of both.
 
+mod process;
+
 use axum::response::{IntoResponse, Response};
 use http::header;
 use prometheus_client::collector::Collector;
@@ -53,7 +55,7 @@ impl Histogram {
         let prefix = format!("\n{name}_bucket{{le=\"");
         let mut parts = page.split(&prefix);
         let mut respelled = parts.next().unwrap_or_default().to_owned();
-        for (part, bound) in parts.zip(self.bounds.iter().chain(&["+Inf"])) {
+        for (part, bound) in parts.zip(self.bounds.iter().chain(&["+Inf"]).cycle()) {
             let rest = part.trim_start_matches(|c| c != '"');
             respelled.extend([&prefix, *bound, rest]);
         }
@@ -78,8 +80,8 @@ struct Family {
 #[derive(Debug)]
 enum Samples {
     Whole(MetricType, Vec<(Labels, u64)>),
-    Seconds(Option<Duration>),
-    Histogram(Histogram),
+    Seconds(MetricType, Option<Duration>),
+    Histograms(Vec<(Labels, Histogram)>),
 }
 
 impl Page {
@@ -97,6 +99,14 @@ impl Page {
         let help = "Always 1. The label holds the version of the running Tollgate.";
         let samples = Samples::Whole(MetricType::Gauge, vec![(labels, 1)]);
         self.add("tollgate_build_info", help, samples);
+    }
+
+    /// Adds the standard `process_*` metrics, which exist only on Linux.
+    pub async fn process(&mut self) {
+        // The task fails only while the runtime shuts down.
+        if let Ok(Self(families)) = tokio::task::spawn_blocking(process::read).await {
+            self.0.extend(families);
+        }
     }
 
     /// Adds the expiry time of the certificates, which nodes and edges both export.
@@ -128,7 +138,7 @@ impl Page {
 
     /// Adds a gauge in seconds. With `None`, the metric is described but has no sample.
     pub fn seconds(&mut self, name: &'static str, help: &'static str, value: Option<Duration>) {
-        self.add(name, help, Samples::Seconds(value));
+        self.add(name, help, Samples::Seconds(MetricType::Gauge, value));
     }
 
     /// Adds a counter without labels.
@@ -149,14 +159,27 @@ impl Page {
 
     /// Adds a histogram.
     pub fn histogram(&mut self, name: &'static str, help: &'static str, histogram: &Histogram) {
-        self.add(name, help, Samples::Histogram(histogram.clone()));
+        self.histograms(name, help, [(Labels::new(), histogram.clone())]);
+    }
+
+    /// Adds a histogram for each set of labels. All of them must have the same bounds.
+    pub fn histograms(
+        &mut self,
+        name: &'static str,
+        help: &'static str,
+        series: impl IntoIterator<Item = (Labels, Histogram)>,
+    ) {
+        let series = series.into_iter().collect();
+        self.add(name, help, Samples::Histograms(series));
     }
 
     fn into_text(self) -> String {
         let mut registry = Registry::default();
         let mut histograms = Vec::new();
         for family in self.0 {
-            if let Samples::Histogram(histogram) = &family.samples {
+            if let Samples::Histograms(series) = &family.samples
+                && let Some((_, histogram)) = series.first()
+            {
                 histograms.push((family.name, histogram.clone()));
             }
             registry.register_collector(Box::new(family));
@@ -174,9 +197,8 @@ impl Page {
 impl Collector for Family {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let kind = match &self.samples {
-            Samples::Whole(kind, _) => *kind,
-            Samples::Seconds(_) => MetricType::Gauge,
-            Samples::Histogram(_) => MetricType::Histogram,
+            Samples::Whole(kind, _) | Samples::Seconds(kind, _) => *kind,
+            Samples::Histograms(_) => MetricType::Histogram,
         };
         let mut family = encoder.encode_descriptor(self.name, self.help, None, kind)?;
         // Counters are written as gauges too, because `encode_counter` would add a second `_total`.
@@ -184,9 +206,11 @@ impl Collector for Family {
             Samples::Whole(_, series) => series
                 .iter()
                 .try_for_each(|(labels, value)| family.encode_family(labels)?.encode_gauge(value)),
-            Samples::Seconds(None) => Ok(()),
-            Samples::Seconds(Some(value)) => family.encode_gauge(&value.as_secs_f64()),
-            Samples::Histogram(histogram) => histogram.counts.encode(family),
+            Samples::Seconds(_, None) => Ok(()),
+            Samples::Seconds(_, Some(value)) => family.encode_gauge(&value.as_secs_f64()),
+            Samples::Histograms(series) => series.iter().try_for_each(|(labels, histogram)| {
+                histogram.counts.encode(family.encode_family(labels)?)
+            }),
         }
     }
 }
@@ -213,6 +237,9 @@ mod tests {
         let labels = vec![("route", "a\"b\\c\n".to_owned())];
         page.counters("labeled_total", "A labeled counter.", [(labels, 2)]);
         page.histogram("took_seconds", "A histogram.", &histogram);
+        let kinds =
+            ["a", "b"].map(|kind| (vec![("kind", kind.to_owned())], Histogram::new(&["1"])));
+        page.histograms("kinds_seconds", "Labeled histograms.", kinds);
         page.gauge("ready", "A gauge.", true);
         page.seconds("age_seconds", "An age.", Some(Duration::from_millis(250)));
         page.seconds("unknown_seconds", "No sample.", None);
@@ -231,6 +258,16 @@ mod tests {
             took_seconds_bucket{le="1e-06"} 2
             took_seconds_bucket{le="1"} 2
             took_seconds_bucket{le="+Inf"} 3
+            # HELP kinds_seconds Labeled histograms.
+            # TYPE kinds_seconds histogram
+            kinds_seconds_sum{kind="a"} 0.0
+            kinds_seconds_count{kind="a"} 0
+            kinds_seconds_bucket{le="1",kind="a"} 0
+            kinds_seconds_bucket{le="+Inf",kind="a"} 0
+            kinds_seconds_sum{kind="b"} 0.0
+            kinds_seconds_count{kind="b"} 0
+            kinds_seconds_bucket{le="1",kind="b"} 0
+            kinds_seconds_bucket{le="+Inf",kind="b"} 0
             # HELP ready A gauge.
             # TYPE ready gauge
             ready 1
