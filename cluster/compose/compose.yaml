@@ -26,21 +26,21 @@ x-node: &node
 services:
   node1:
     <<: *node
-    ports: ["127.0.0.1:7201:7200"]
+    ports: ["127.0.0.1:7201:7200", "127.0.0.1:7301:7300"]
     volumes:
       - ./generated/node-1:/etc/tollgate:ro
       - node1:/var/lib/tollgate
 
   node2:
     <<: *node
-    ports: ["127.0.0.1:7202:7200"]
+    ports: ["127.0.0.1:7202:7200", "127.0.0.1:7302:7300"]
     volumes:
       - ./generated/node-2:/etc/tollgate:ro
       - node2:/var/lib/tollgate
 
   node3:
     <<: *node
-    ports: ["127.0.0.1:7203:7200"]
+    ports: ["127.0.0.1:7203:7200", "127.0.0.1:7303:7300"]
     volumes:
       - ./generated/node-3:/etc/tollgate:ro
       - node3:/var/lib/tollgate

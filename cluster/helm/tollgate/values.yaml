@@ -15,6 +15,12 @@ logFormat: json
 # The DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
 
+podMonitor:
+  # Whether to have the Prometheus Operator scrape the nodes and edges. It must be installed already.
+  enabled: false
+  # The labels by which your Prometheus selects PodMonitors, such as {release: prometheus}.
+  labels: {}
+
 nodes:
   # The node id of each pod, in the order of the pods. Use three or five. Never reuse an id.
   ids: [1, 2, 3]

@@ -1,4 +1,5 @@
-# Values that turn on every optional part of the chart. Of five nodes, node 2 was replaced by node 6.
+# Values that turn on every optional part of the chart but the PodMonitors.
+# Of five nodes, node 2 was replaced by node 6.
 logFormat: text
 image:
   tag: "1.2.3"

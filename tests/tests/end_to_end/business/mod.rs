@@ -5,6 +5,7 @@ mod console;
 mod delivery;
 mod deploy;
 mod edges;
+mod monitoring;
 mod receiver;
 mod resources;
 mod statements;
