@@ -7,6 +7,7 @@
 //! * [`cli`] defines the arguments, the output and the exit codes.
 //! * [`admin`] is the client of the admin API.
 //! * [`harness`] runs a local cluster and sends checks to it.
+//! * [`chaos`] tests a cluster under faults and writes the report.
 //! * [`commands`] has one module for each command.
 //! * [`program`] is the entry point.
 //!
@@ -14,6 +15,7 @@
 //! defined with those commands, and [`harness::local_cluster`] uses [`commands::certs`].
 
 pub mod admin;
+pub mod chaos;
 pub mod cli;
 pub mod commands;
 pub mod harness;
