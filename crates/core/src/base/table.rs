@@ -7,40 +7,64 @@
 //! digest.
 //!
 //! Lookups use a hash map and take constant time. Iteration is in key order, so nothing depends on
-//! the order of the hash map.
+//! the order of the hash map. A node has tables of millions of records, so each key is stored only
+//! once, beside its record, and both indexes hold only the record's place.
 //!
 //! A record can have a memo of type `M`, which caches a value computed from other records. A memo
 //! is not part of the state: it is never digested or stored, and it is empty after a restart.
 
+mod order;
+mod slab;
+
 use crate::base::digest::StableHasher;
+use hashbrown::HashTable; // HASH ORDER: only looked up by key
+use order::{Cursor, Order};
+use slab::{Place, Slab};
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::collections::hash_map::DefaultHasher;
-use std::collections::{BTreeMap, BTreeSet, HashMap}; // HASH ORDER: only looked up by key
-use std::hash::{BuildHasherDefault, Hash};
+use std::hash::{Hash, Hasher};
+use std::ops::{Bound, RangeBounds};
 
 /// First kind of the catalog's tables; the catalog numbers on from here.
 pub(crate) const KIND_CATALOG: u8 = 32;
 
 /// A record with its share of the digest, and whether its key is among the changed ones already.
 #[derive(Clone, Debug)]
-struct Entry<V, M> {
+struct Entry<K, V, M> {
+    key: K,
     value: V,
     memo: M,
-    hash: u128,
+    /// The bytes of a `u128`, which as a number would pad every entry to a multiple of 16 bytes.
+    hash: [u8; 16],
     dirty: bool,
+}
+
+/// A hash of a key. The hash map stores it, so that it can grow without reading any key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct KeyHash(u32);
+
+impl KeyHash {
+    fn of<Q: Hash + ?Sized>(key: &Q) -> Self {
+        let mut hasher = DefaultHasher::new();
+        key.hash(&mut hasher);
+        Self((hasher.finish() >> u32::BITS) as u32)
+    }
+
+    /// The hash map uses both the lowest and the highest bits of 64.
+    fn widened(self) -> u64 {
+        u64::from(self.0) << u32::BITS | u64::from(self.0)
+    }
 }
 
 /// A map of replicated records, with a rolling digest and a list of the keys that changed.
 #[derive(Clone, Debug)]
 pub struct Table<K, V, M = ()> {
     kind: u8,
-    /// In no order; `None` where one was taken out.
-    entries: Vec<Option<Entry<V, M>>>,
-    /// Places of `entries` that are `None`.
-    free: Vec<usize>,
+    entries: Slab<Entry<K, V, M>>,
     // HASH ORDER: only looked up by key
-    places: HashMap<K, usize, BuildHasherDefault<DefaultHasher>>,
-    order: BTreeMap<K, usize>,
+    places: HashTable<(KeyHash, Place)>,
+    order: Order,
     /// Each changed key once since the last [`Table::take_dirty`], removed ones perhaps more often.
     dirty: Vec<K>,
     digest: u128,
@@ -54,14 +78,27 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
     pub fn new(kind: u8) -> Self {
         Self {
             kind,
-            entries: Vec::new(),
-            free: Vec::new(),
-            places: HashMap::default(), // HASH ORDER: only looked up by key
-            order: BTreeMap::new(),
+            entries: Slab::new(),
+            places: HashTable::new(), // HASH ORDER: only looked up by key
+            order: Order::default(),
             dirty: Vec::new(),
             digest: 0,
             hasher: StableHasher::default(),
         }
+    }
+
+    fn place_of<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<Place>
+    where
+        K: Borrow<Q>,
+    {
+        if self.places.is_empty() {
+            return None;
+        }
+        let wanted = KeyHash::of(key);
+        let found = self.places.find(wanted.widened(), |(hash, place)| {
+            *hash == wanted && self.entries.get(*place).key.borrow() == key
+        });
+        found.map(|(_, place)| *place)
     }
 
     /// The record under a key.
@@ -69,20 +106,20 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
     where
         K: Borrow<Q>,
     {
-        let place = *self.places.get(key)?;
-        self.value_at(place)
+        Some(&self.entries.get(self.place_of(key)?).value)
     }
 
     /// The memo of the record under a key.
     pub fn memo(&self, key: &K) -> Option<&M> {
-        let entry = self.entries.get(*self.places.get(key)?)?;
-        entry.as_ref().map(|entry| &entry.memo)
+        Some(&self.entries.get(self.place_of(key)?).memo)
     }
 
-    fn value_at(&self, place: usize) -> Option<&V> {
-        let entry = self.entries.get(place).and_then(Option::as_ref);
-        debug_assert!(entry.is_some(), "an index names a record");
-        entry.map(|entry| &entry.value)
+    /// Replaces a key by a clone of the equal one in this table, if there is one. A name in another
+    /// record then needs no allocation of its own.
+    pub(crate) fn share_key(&self, key: &mut K) {
+        if let Some(place) = self.place_of::<K>(key) {
+            key.clone_from(&self.entries.get(place).key);
+        }
     }
 
     /// Whether there is a record under a key.
@@ -90,25 +127,46 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
     where
         K: Borrow<Q>,
     {
-        self.places.contains_key(key)
+        self.place_of(key).is_some()
     }
 
     /// All records, in order of their keys.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
-        let entries = self.order.iter();
-        entries.filter_map(|(key, place)| Some((key, self.value_at(*place)?)))
+        self.between(Cursor::START, self.order.end())
     }
 
     /// The records whose keys lie in a range, in order.
-    pub fn range<Q: Ord + ?Sized, R: std::ops::RangeBounds<Q>>(
+    pub fn range<Q: Ord + ?Sized, R: RangeBounds<Q>>(
         &self,
         range: R,
     ) -> impl DoubleEndedIterator<Item = (&K, &V)>
     where
         K: Borrow<Q>,
     {
-        let entries = self.order.range(range);
-        entries.filter_map(|(key, place)| Some((key, self.value_at(*place)?)))
+        let key = |place: Place| -> &Q { self.entries.get(place).key.borrow() };
+        let from = match range.start_bound() {
+            Bound::Included(start) => self.order.seek(|place| key(place) < start),
+            Bound::Excluded(start) => self.order.seek(|place| key(place) <= start),
+            Bound::Unbounded => Cursor::START,
+        };
+        let to = match range.end_bound() {
+            Bound::Included(end) => self.order.seek_from(from, |place| key(place) <= end),
+            Bound::Excluded(end) => self.order.seek_from(from, |place| key(place) < end),
+            Bound::Unbounded => self.order.end(),
+        };
+        self.between(from, to)
+    }
+
+    fn between(&self, from: Cursor, to: Cursor) -> impl DoubleEndedIterator<Item = (&K, &V)> {
+        self.order.between(from, to).map(|place| {
+            let entry = self.entries.get(place);
+            (&entry.key, &entry.value)
+        })
+    }
+
+    /// The position in the order at which a key is, or would be.
+    fn cursor_of(&self, key: &K) -> Cursor {
+        self.order.seek(|place| self.entries.get(place).key < *key)
     }
 
     /// How many records there are.
@@ -127,33 +185,31 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
     pub fn put(&mut self, key: K, value: V) {
         let hash = hash(&mut self.hasher, self.kind, &key, &value);
         self.digest = self.digest.wrapping_add(hash);
-        let entry = Entry {
-            value,
-            memo: M::default(),
-            hash,
-            dirty: true,
-        };
-        let Some(place) = self.places.get(&key) else {
+        let hash = hash.to_ne_bytes();
+        let Some(place) = self.place_of(&key) else {
             self.dirty.push(key.clone());
-            return self.add(key, entry);
+            return self.add(Entry {
+                key,
+                value,
+                memo: M::default(),
+                hash,
+                dirty: true,
+            });
         };
-        let old = self.entries.get_mut(*place);
-        if let Some(old) = old.and_then(|old| old.replace(entry)) {
-            self.digest = self.digest.wrapping_sub(old.hash);
-            if !old.dirty {
-                self.dirty.push(key);
-            }
+        let entry = self.entries.get_mut(place);
+        self.digest = self.digest.wrapping_sub(u128::from_ne_bytes(entry.hash));
+        (entry.value, entry.memo, entry.hash) = (value, M::default(), hash);
+        if !std::mem::replace(&mut entry.dirty, true) {
+            self.dirty.push(key);
         }
     }
 
-    fn add(&mut self, key: K, entry: Entry<V, M>) {
-        let place = self.free.pop().unwrap_or(self.entries.len());
-        match self.entries.get_mut(place) {
-            Some(free) => *free = Some(entry),
-            None => self.entries.push(Some(entry)),
-        }
-        self.places.insert(key.clone(), place);
-        self.order.insert(key, place);
+    fn add(&mut self, entry: Entry<K, V, M>) {
+        let (hash, cursor) = (KeyHash::of(&entry.key), self.cursor_of(&entry.key));
+        let place = self.entries.insert(entry);
+        self.order.insert(cursor, place);
+        self.places
+            .insert_unique(hash.widened(), (hash, place), |(hash, _)| hash.widened());
     }
 
     /// Changes a record in place; `None` when there is none.
@@ -167,16 +223,16 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
         key: &K,
         change: impl FnOnce(&mut V, &mut M) -> R,
     ) -> Option<R> {
-        let place = *self.places.get(key)?;
-        let entry = self.entries.get_mut(place)?.as_mut()?;
+        let place = self.place_of(key)?;
+        let entry = self.entries.get_mut(place);
         let result = change(&mut entry.value, &mut entry.memo);
-        let before = entry.hash;
+        let before = u128::from_ne_bytes(entry.hash);
         let after = hash(&mut self.hasher, self.kind, key, &entry.value);
         if before != after {
-            entry.hash = after;
+            entry.hash = after.to_ne_bytes();
             self.digest = self.digest.wrapping_sub(before).wrapping_add(after);
             if !std::mem::replace(&mut entry.dirty, true) {
-                self.dirty.push(key.clone());
+                self.dirty.push(entry.key.clone());
             }
         }
         Some(result)
@@ -184,13 +240,15 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
 
     /// Takes a record out.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let place = self.places.remove(key)?;
-        self.order.remove(key);
-        self.free.push(place);
-        let old = self.entries.get_mut(place)?.take()?;
-        self.digest = self.digest.wrapping_sub(old.hash);
+        let (place, hash) = (self.place_of(key)?, KeyHash::of(key));
+        let found = self.places.find_entry(hash.widened(), |it| it.1 == place);
+        found.ok()?.remove();
+        let listed = self.order.remove(self.cursor_of(key));
+        debug_assert_eq!(listed, place, "both indexes name the same record");
+        let old = self.entries.remove(place)?;
+        self.digest = self.digest.wrapping_sub(u128::from_ne_bytes(old.hash));
         if !old.dirty {
-            self.dirty.push(key.clone());
+            self.dirty.push(old.key);
         }
         Some(old.value)
     }
@@ -206,10 +264,8 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
     pub fn take_dirty(&mut self) -> BTreeSet<K> {
         let keys = std::mem::take(&mut self.dirty);
         for key in &keys {
-            let place = self.places.get(key);
-            let entry = place.and_then(|place| self.entries.get_mut(*place));
-            if let Some(Some(entry)) = entry {
-                entry.dirty = false;
+            if let Some(place) = self.place_of(key) {
+                self.entries.get_mut(place).dirty = false;
             }
         }
         keys.into_iter().collect()
@@ -224,6 +280,7 @@ fn hash<K: Hash, V: Hash>(hasher: &mut StableHasher, kind: u8, key: &K, value: &
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeMap;
 
     #[test]
     fn digest_depends_on_contents_only() {
@@ -259,7 +316,7 @@ mod tests {
         assert!(table.iter().eq(model.iter()));
         assert!(table.range(7..40).eq(model.range(7..40)));
         assert_eq!(table.len(), model.len());
-        assert!(table.entries.len() <= 61, "places are used again");
+        assert!(table.entries.places() <= 61, "places are used again");
     }
 
     #[test]

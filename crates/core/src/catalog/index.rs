@@ -15,7 +15,10 @@ pub(super) type Counter<'a> = (&'a str, Per, Window);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index {
     plans: BTreeMap<Name, PlanIndex>,
-    customers: BTreeMap<Name, CustomerIndex>,
+    customers: BTreeMap<Name, Arc<CustomerIndex>>,
+    /// The latest entry of `customers` that was made for a license of each plan. Most customers of a
+    /// plan have equal entries, and share this one instead of keeping a copy each.
+    latest: BTreeMap<Name, Arc<CustomerIndex>>,
     /// Customers with a license on a plan now, in whatever status, each with how many.
     on_plan: BTreeMap<Name, BTreeMap<Name, u32>>,
     /// The number of licenses that are pinned to each plan version and are not cancelled.
@@ -34,7 +37,7 @@ pub(super) struct PlanIndex {
 
 /// One customer over all its licenses. Lists, since a customer is on few plans, however many
 /// licenses.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct CustomerIndex {
     /// The plans and overrides in force, each with the number of licenses that have them.
     active: Vec<(Standing, u32)>,
@@ -73,12 +76,19 @@ impl Index {
             let count = self.pinned.entry(pin).or_default();
             *count = count.saturating_add(1);
         }
-        let customer = self.customers.entry(license.customer.clone()).or_default();
+        let entry = self.customers.entry(license.customer.clone()).or_default();
+        let customer = Arc::make_mut(entry);
         if let Some(standing) = Standing::of(license, record) {
             count_up(&mut customer.active, standing);
         }
         for plan in plans_ever(license) {
             count_up(&mut customer.ever, plan.clone());
+        }
+        match self.latest.get(&license.plan) {
+            Some(latest) if *latest == *entry => *entry = Arc::clone(latest),
+            // Sharing a long list would make each of the customer's next licenses copy it.
+            _ if entry.active.len() > 1 => {}
+            _ => drop(self.latest.insert(license.plan.clone(), Arc::clone(entry))),
         }
         let on_plan = self.on_plan.entry(license.plan.clone()).or_default();
         let count = on_plan.entry(license.customer.clone()).or_default();
@@ -88,7 +98,7 @@ impl Index {
     /// Takes over what another index has of a customer.
     pub(super) fn copy_customer(&mut self, from: &Self, customer: &Name) {
         if let Some(known) = from.customers.get(customer) {
-            self.customers.insert(customer.clone(), known.clone());
+            self.customers.insert(customer.clone(), Arc::clone(known));
         }
     }
 
@@ -112,6 +122,7 @@ impl Index {
         let Some(customer) = self.customers.get_mut(&license.customer) else {
             return;
         };
+        let customer = Arc::make_mut(customer);
         if let Some(standing) = Standing::of(license, record) {
             count_down(&mut customer.active, &standing);
         }
@@ -204,7 +215,11 @@ fn plans_ever(license: &License) -> impl Iterator<Item = &Name> {
 fn count_up<T: PartialEq>(counts: &mut Vec<(T, u32)>, what: T) {
     match counts.iter_mut().find(|(known, _)| *known == what) {
         Some((_, count)) => *count = count.saturating_add(1),
-        None => counts.push((what, 1)),
+        None => {
+            // A plain `push` would make room for four, and most lists never have a second entry.
+            counts.reserve_exact(1);
+            counts.push((what, 1));
+        }
     }
 }
 

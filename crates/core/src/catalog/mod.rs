@@ -474,13 +474,19 @@ impl Catalog {
         self.plans.put((plan.id.clone(), plan.version), plan);
     }
 
-    pub(crate) fn put_customer(&mut self, customer: Customer) {
+    pub(crate) fn put_customer(&mut self, mut customer: Customer) {
         self.limits_may_change();
+        self.customers.share_key(&mut customer.id);
         self.customers.put(customer.id.clone(), customer);
     }
 
-    pub(crate) fn put_license(&mut self, license: License) {
+    pub(crate) fn put_license(&mut self, mut license: License) {
         self.limits_may_change();
+        self.licenses.share_key(&mut license.id);
+        self.customers.share_key(&mut license.customer);
+        if let Some(plan) = self.newest_plan(license.plan.as_str()) {
+            license.plan = plan.id.clone();
+        }
         let record = self.license_record(license.id.as_str()).clone();
         if let Some(old) = self.licenses.get(&license.id) {
             self.index.remove_license(old, &record);
@@ -490,8 +496,10 @@ impl Catalog {
         self.licenses.put(license.id.clone(), license);
     }
 
-    pub(crate) fn put_key(&mut self, key: Key) {
+    pub(crate) fn put_key(&mut self, mut key: Key) {
         self.limits_may_change();
+        self.keys.share_key(&mut key.id);
+        self.licenses.share_key(&mut key.license);
         self.keys.put(key.id.clone(), key);
     }
 

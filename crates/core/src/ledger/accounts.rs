@@ -260,6 +260,7 @@ impl Ledger {
         let mut current = self.accounts.memo(account).copied().unwrap_or_default();
         let terms = current.terms(&self.catalog, account);
         let mut limit = terms.map(|terms| self.supply_under(account, row, terms).limit);
+        let lost = self.lost(account);
         let judged = self.accounts.update_with_memo(account, |row, memo| {
             *memo = current;
             let mut unreturned = 0;
@@ -278,6 +279,7 @@ impl Ledger {
                 unreturned,
             }
         });
+        self.recount_lost(account, lost);
         self.update_tally(account, Reported::default());
         judged
     }
@@ -294,6 +296,7 @@ impl Ledger {
         {
             return;
         }
+        let lost = self.lost(&line.account);
         let unreturned = self.accounts.update(&line.account, |row| {
             row.begin(epoch);
             if epoch == row.epoch {
@@ -309,6 +312,7 @@ impl Ledger {
             let known = &mut row.former_returned_total;
             give_back(&mut row.out, known, line.returned_total)
         });
+        self.recount_lost(&line.account, lost);
         self.update_tally(&line.account, Reported::default());
         if let Some(units) = unreturned.filter(|units| *units > 0) {
             let account = line.account.clone();
@@ -321,6 +325,7 @@ impl Ledger {
     pub(crate) fn write_off(&mut self, account: &AccountId, units: Units) -> Option<Units> {
         let epoch = self.slot_entry(account.slot()).epoch;
         self.set_lost(account, self.lost(account).saturating_sub(units));
+        let lost = self.lost(account);
         let freed = self.accounts.update(account, |row| {
             row.begin(epoch);
             row.note_former(epoch, 0, 0);
@@ -329,6 +334,7 @@ impl Ledger {
             row.written_off = row.written_off.saturating_add(freed);
             freed
         });
+        self.recount_lost(account, lost);
         self.update_tally(account, Reported::default());
         freed
     }

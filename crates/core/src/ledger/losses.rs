@@ -39,6 +39,19 @@ impl Ledger {
         losses.filter(|(_, units)| *units > 0)
     }
 
+    /// The sum of [`Self::losses`], which is kept up to date so that reading it takes no time.
+    #[must_use]
+    pub fn lost_units(&self) -> Units {
+        Units::try_from(self.lost_units).unwrap_or(Units::MAX)
+    }
+
+    /// Updates [`Self::lost_units`] after a change of an account's outstanding or lost units.
+    /// `before` is what [`Self::lost`] returned before the change.
+    pub(super) fn recount_lost(&mut self, account: &AccountId, before: Units) {
+        let others = self.lost_units.saturating_sub(before.into());
+        self.lost_units = others.saturating_add(self.lost(account).into());
+    }
+
     pub(super) fn note_losses(&mut self, losses: &Losses) {
         if self.cluster_version() < CLUSTER_VERSION_2 {
             return;
@@ -56,10 +69,17 @@ impl Ledger {
     }
 
     pub(super) fn set_lost(&mut self, account: &AccountId, units: Units) {
-        if units == 0 {
-            self.lost.remove(account);
-        } else {
-            self.lost.put(account.clone(), Tagged(Lost { units }));
+        if units > 0 {
+            return self.put_lost(account, Lost { units });
         }
+        let before = self.lost(account);
+        self.lost.remove(account);
+        self.recount_lost(account, before);
+    }
+
+    pub(super) fn put_lost(&mut self, account: &AccountId, lost: Lost) {
+        let before = self.lost(account);
+        self.lost.put(account.clone(), Tagged(lost));
+        self.recount_lost(account, before);
     }
 }

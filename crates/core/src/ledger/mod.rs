@@ -182,6 +182,8 @@ pub struct Ledger {
     pub(crate) accounts: Table<AccountId, Row, LimitMemo>,
     tallies: Table<AccountId, Tagged<tally::Tally>>,
     lost: Table<AccountId, Tagged<losses::Lost>>,
+    /// The sum of [`Ledger::losses`].
+    lost_units: u128,
     credits: credits::Credits,
     events: Table<u64, Tagged<events::Event>>,
     deliveries: delivery::Deliveries,
@@ -229,6 +231,7 @@ impl Ledger {
             accounts: Table::new(records::KIND_ACCOUNT),
             tallies: Table::new(records::KIND_TALLY),
             lost: Table::new(records::KIND_LOST),
+            lost_units: 0,
             credits: credits::Credits::new(),
             events: Table::new(records::KIND_EVENT),
             deliveries: delivery::Deliveries::new(),
@@ -299,6 +302,11 @@ impl Ledger {
                 self.forget_handed_over();
                 self.free_expired_seats();
                 self.catalog.pass_ends(self.meta.time, self.meta.index);
+                debug_assert_eq!(
+                    self.lost_units(),
+                    (self.losses().map(|(_, units)| units)).fold(0, Units::saturating_add),
+                    "every change of outstanding units updates the sum of lost units"
+                );
                 Reply::Tick(self.meta.time)
             }
             Command::Admin(c) => Reply::Admin(Box::new(admin::apply(self, c))),

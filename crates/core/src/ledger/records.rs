@@ -50,6 +50,10 @@ pub(crate) const KIND_SEAT: u8 = 25;
 pub(crate) const KIND_LAST_USE: u8 = 28;
 pub(crate) const KIND_MANY_NETWORKS: u8 = 29;
 
+/// After how many records a restore clears the lists of changed keys, which would otherwise grow to
+/// hold every key of the ledger.
+const RESTORED_AT_ONCE: usize = 4096;
+
 /// Keys of one license counted apart in one hour; more are summed under `other`.
 pub const USAGE_KEYS_PER_HOUR_MAX: usize = 1000;
 
@@ -470,7 +474,10 @@ impl Ledger {
     ) -> Result<Self, RestoreError> {
         let mut ledger = Self::new(Incarnation(0));
         let mut meta = None;
-        for (key, record) in records {
+        for (number, (key, record)) in records.into_iter().enumerate() {
+            if number.is_multiple_of(RESTORED_AT_ONCE) {
+                ledger.take_dirty();
+            }
             match (key, record) {
                 (RecordKey::Meta, Record::Meta(found)) => {
                     if found.cluster_version > CLUSTER_VERSION {
@@ -509,7 +516,7 @@ impl Ledger {
                 }
                 (RecordKey::ClusterId, Record::ClusterId(v)) => ledger.cluster_id.put((), v),
                 (RecordKey::Tally(id), Record::Tally(v)) => ledger.tallies.put(id, v),
-                (RecordKey::Lost(id), Record::Lost(v)) => ledger.lost.put(id, v),
+                (RecordKey::Lost(id), Record::Lost(v)) => ledger.put_lost(&id, v.0),
                 (RecordKey::Credit(id), Record::Credit(v)) => ledger.put_credit(id, v.0),
                 (RecordKey::Event(number), Record::Event(v)) => ledger.events.put(number, v),
                 (RecordKey::Delivery(key), Record::Delivery(v)) => {
@@ -530,6 +537,7 @@ impl Ledger {
         ledger
             .catalog
             .set_cluster_version(ledger.meta.cluster_version);
+        ledger.usage.past_changed_at = ledger.meta.index;
         ledger.take_dirty();
         Ok(ledger)
     }

@@ -274,10 +274,12 @@ impl Ledger {
             self.count_late(&line.account, units);
             return self.update_tally(&line.account, Reported { leased, unleased });
         }
+        let lost = self.lost(&line.account);
         let spent = self
             .accounts
             .update(&line.account, |row| row.spend(leased, unleased))
             .flatten();
+        self.recount_lost(&line.account, lost);
         if spent.is_some() {
             self.update_tally(&line.account, Reported { leased, unleased });
         }

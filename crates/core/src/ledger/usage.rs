@@ -50,6 +50,8 @@ pub(crate) struct Usage {
     records: Table<UsageKey, Units, Option<u64>>,
     /// How many records each license has in each hour.
     hours: BTreeMap<u64, Licenses>,
+    /// See [`Ledger::past_usage_changed_at`]. This is not replicated state.
+    pub(super) past_changed_at: u64,
 }
 
 impl Usage {
@@ -57,6 +59,7 @@ impl Usage {
         Self {
             records: Table::new(KIND_USAGE),
             hours: BTreeMap::new(),
+            past_changed_at: 0,
         }
     }
 
@@ -64,13 +67,30 @@ impl Usage {
         self.records.get(key).copied()
     }
 
-    pub(crate) fn put(&mut self, key: UsageKey, units: Units) {
+    pub(crate) fn put(&mut self, mut key: UsageKey, units: Units) {
         if !self.records.contains(&key) {
+            self.share_names(&mut key);
             let licenses = self.hours.entry(key.hour).or_default();
             let count = licenses.entry(key.license.clone()).or_default();
             *count = count.saturating_add(1);
         }
         self.records.put(key, units);
+    }
+
+    /// Lets a new key share the allocations of its names with the key before it, which is usually
+    /// that of an earlier hour and has the same names.
+    fn share_names(&self, key: &mut UsageKey) {
+        fn share<T: Clone + PartialEq>(name: &mut T, known: &T) {
+            if name == known {
+                name.clone_from(known);
+            }
+        }
+        let before = self.records.range(..key.clone()).next_back();
+        if let Some((before, _)) = before {
+            share(&mut key.license, &before.license);
+            share(&mut key.meter, &before.meter);
+            share(&mut key.key, &before.key);
+        }
     }
 
     /// Adds a line to the record that it has already, as nearly all have: one look-up, however many
@@ -202,6 +222,9 @@ impl Ledger {
             meter: line.meter.clone(),
             key: Some(line.key.clone()),
         };
+        if key.hour < self.first_recent_hour() {
+            self.usage.past_changed_at = self.meta.index;
+        }
         if self.usage.add_again(&self.catalog, &key, line) {
             return self.bill_usage(line, happened);
         }
@@ -235,6 +258,7 @@ impl Ledger {
         let old = self.usage.keys_in(old).take(USAGE_RETIRED_PER_TICK_MAX);
         for key in old.cloned().collect::<Vec<_>>() {
             self.usage.remove(&key);
+            self.usage.past_changed_at = self.meta.index;
         }
     }
 
@@ -244,6 +268,7 @@ impl Ledger {
         let keys = self.usage_to_fold().take(USAGE_FOLDED_PER_TICK_MAX);
         for key in keys.cloned().collect::<Vec<_>>() {
             self.usage.fold(key);
+            self.usage.past_changed_at = self.meta.index;
         }
     }
 
@@ -251,6 +276,19 @@ impl Ledger {
         let kept = self.usage_kept();
         let hours = self.usage.unfolded(kept.first..kept.first_hourly);
         self.usage.keys_in(hours)
+    }
+
+    /// The hour before the present one. Nearly all usage is booked in it or in the present hour.
+    #[must_use]
+    pub fn first_recent_hour(&self) -> u64 {
+        self.meta.time.hour().saturating_sub(1)
+    }
+
+    /// A log index after which no usage record from before [`Self::first_recent_hour`] has changed.
+    /// A reader can sum those records bit by bit, and then check that its sum is still right.
+    #[must_use]
+    pub fn past_usage_changed_at(&self) -> u64 {
+        self.usage.past_changed_at
     }
 
     /// See [`Folding`].

@@ -169,7 +169,9 @@ impl Ledger {
         if !self.accounts.contains(&account) {
             self.user_accounts.enter(&account);
         }
-        self.accounts.put(account, row);
+        let lost = self.lost(&account);
+        self.accounts.put(account.clone(), row);
+        self.recount_lost(&account, lost);
     }
 
     /// Gives windows of a customer that have not begun the end that they have in the calendar as it
@@ -225,7 +227,9 @@ impl Ledger {
             };
             self.due.remove(&account, &row);
             if row.closed {
+                let lost = self.lost(&account);
                 self.accounts.remove(&account);
+                self.recount_lost(&account, lost);
                 self.tallies.remove(&account);
                 self.user_accounts.leave(&account);
             } else {

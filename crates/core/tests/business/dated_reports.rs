@@ -296,3 +296,21 @@ fn no_day_of_any_time_zone_begins_inside_a_quarter_of_an_hour() {
     }
     assert!(seen.len() > 50, "only {} rules were found", seen.len());
 }
+
+#[test]
+fn a_reader_learns_when_usage_of_a_past_hour_changes() {
+    let mut books = Books::at_version(3);
+    books.report(1, 5, Some(hour(NOW - 2)));
+    let changed_at = books.ledger.index();
+    assert_eq!(books.ledger.first_recent_hour(), NOW - 1);
+    assert_eq!(books.ledger.past_usage_changed_at(), changed_at);
+
+    books.report(2, 5, Some(hour(NOW - 1)));
+    books.report(3, 5, Some(hour(NOW)));
+    assert_eq!(books.ledger.past_usage_changed_at(), changed_at);
+    let restored = Ledger::restore(books.ledger.records()).unwrap();
+    assert_eq!(restored.past_usage_changed_at(), restored.index());
+
+    books.report(4, 5, Some(hour(NOW - 2)));
+    assert_eq!(books.ledger.past_usage_changed_at(), books.ledger.index());
+}

@@ -9,5 +9,6 @@
 mod access;
 mod dated_reports;
 mod delivery;
+mod memory;
 mod resources;
 mod statements;

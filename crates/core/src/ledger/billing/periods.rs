@@ -14,6 +14,7 @@ use crate::ledger::Ledger;
 use crate::ledger::period::Period;
 use crate::model::account::{Name, Window};
 use serde::{Deserialize, Serialize};
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// How many closed periods of a license are remembered, to name the period of late usage.
@@ -226,6 +227,16 @@ impl Ledger {
     pub fn has_open_period(&self, is_wanted: impl Fn(&Name, &Name) -> bool) -> bool {
         let mut open = self.billing.open.iter();
         open.any(|((license, _), period)| is_wanted(license, &period.name))
+    }
+
+    /// The open periods of all licenses after one, for readers that take them bit by bit.
+    pub fn open_periods_after(
+        &self,
+        after: Option<PeriodKey>,
+    ) -> impl Iterator<Item = (&PeriodKey, &BillingPeriod)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let open = self.billing.open.range((from, Bound::Unbounded));
+        open.map(|(key, period)| (key, &period.0))
     }
 
     /// Opens a period that is not closed, unless it is open already.
