@@ -14,13 +14,14 @@ use crate::raft::batch::Batch;
 use crate::storage::{self, Change, CommandCheck, Machine, Records, RestoreError, SharedMachine};
 use serde::Serialize;
 use std::collections::VecDeque;
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
 use tollgate_core::admin;
 use tollgate_core::audit::AuditEntry;
 use tollgate_core::command::Command;
 use tollgate_core::ids::Incarnation;
+use tollgate_core::ledger::billing::stored::BillingKey;
 use tollgate_core::ledger::records::{self, Record, RecordKey};
 use tollgate_core::ledger::{Alarm, Ledger};
 use tollgate_core::version::CLUSTER_VERSION;
@@ -244,9 +245,30 @@ impl Machine for LedgerMachine {
     }
 
     fn take_dirty(&mut self) -> Vec<Change> {
+        self.capture_dirty()()
+    }
+
+    fn capture_dirty(&mut self) -> Box<dyn FnOnce() -> Vec<Change>> {
         let keys = self.ledger.take_dirty();
-        let change = |key: &RecordKey| (encode(key), self.ledger.record(key).map(|r| encode(&r)));
-        keys.iter().map(change).collect()
+        let records: Vec<_> = keys.iter().map(|key| self.ledger.record(key)).collect();
+        Box::new(move || {
+            let changes = keys.iter().zip(records);
+            changes
+                .map(|(key, record)| (encode(key), record.as_ref().map(encode)))
+                .collect()
+        })
+    }
+
+    /// A large catalog file leaves an audit entry for each record. Waiting saves no work here,
+    /// because each entry is written exactly once.
+    fn needs_checkpoint(&self) -> bool {
+        self.audit.len() >= AUDIT_RECENT_MAX
+    }
+
+    fn archived_keys(&self) -> Range<Vec<u8>> {
+        // A key's bytes begin with the number of its variant, and `Day` follows `Archive`.
+        let bytes = |key: BillingKey| encode(&RecordKey::from(key));
+        bytes(BillingKey::Archive(0))..bytes(BillingKey::Day(0))
     }
 
     fn take_audit(&mut self) -> Vec<(u64, Vec<u8>)> {
@@ -257,6 +279,8 @@ impl Machine for LedgerMachine {
             .partition_point(|entry| entry.seq <= self.audit_taken);
         let spare = self.audit_recent.len().saturating_sub(AUDIT_RECENT_MAX);
         self.audit_recent.drain(..spare.min(stored));
+        let kept = self.audit_recent.len().max(AUDIT_RECENT_MAX);
+        self.audit_recent.shrink_to(4 * kept);
         self.audit_taken = self.audit_recent.back().map_or(0, |entry| entry.seq);
         std::mem::take(&mut self.audit)
     }
@@ -468,7 +492,9 @@ pub(crate) mod tests {
         machine.apply(1, &new_customers(0..MADE));
         assert_eq!(machine.audit_head(), MADE as u64);
         assert_eq!(machine.audit_after(0).count(), MADE);
+        assert!(machine.needs_checkpoint());
         assert_eq!(machine.take_audit().len(), MADE);
+        assert!(!machine.needs_checkpoint());
         assert_eq!(machine.audit_after(0).count(), MADE, "being written");
 
         machine.apply(2, &new_customers(MADE..MADE + 2));
@@ -478,6 +504,17 @@ pub(crate) mod tests {
         assert_eq!(kept.map(|entry| entry.seq).next(), Some(1003));
         assert_eq!(machine.audit_after(1002).count(), AUDIT_RECENT_MAX);
         assert_eq!(machine.audit_after(u64::MAX).count(), 0);
+    }
+
+    #[test]
+    fn a_restore_skips_the_keys_of_the_archive_and_no_others() {
+        let skipped = LedgerMachine::new(Incarnation(1)).archived_keys();
+        let is_skipped = |key: BillingKey| skipped.contains(&encode(&RecordKey::from(key)));
+        assert!(!is_skipped(BillingKey::Head));
+        for number in [0, 1, 250, 251, 1 << 16, 1 << 32, u64::MAX] {
+            assert!(is_skipped(BillingKey::Archive(number)), "{number}");
+            assert!(!is_skipped(BillingKey::Day(number)), "{number}");
+        }
     }
 
     fn raise(to: u32) -> Vec<u8> {

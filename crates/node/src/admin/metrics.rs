@@ -7,7 +7,6 @@ use axum::extract::State;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tollgate_core::ids::Slot;
 use tollgate_http::metrics::Page;
 
 fn load(counter: &AtomicU64) -> u64 {
@@ -129,7 +128,11 @@ fn storage(page: &mut Page, state: &AdminState) {
 fn ledger(page: &mut Page, state: &AdminState) {
     let ledger = state.ledger.read();
     let sizes = ledger.sizes();
-    let owners = || Slot::all().map(|slot| ledger.route(slot).owner.map(|(node, _)| node));
+    let owners = || {
+        ledger
+            .routes()
+            .map(|route| route.owner.map(|(node, _)| node))
+    };
     let owned = owners().filter(|owner| *owner == Some(state.node)).count();
     let unowned = owners().filter(Option::is_none).count();
     page.gauge(
@@ -167,11 +170,10 @@ fn ledger(page: &mut Page, state: &AdminState) {
         "Units of usage that were reported under names which are not in the catalog.",
         ledger.suspense_units(),
     );
-    let lost = ledger.losses().map(|(_, units)| units);
     page.gauge(
         "tollgate_lost_units",
         "Outstanding quota units that were lost in a crash and have not been written off.",
-        lost.fold(0, u64::saturating_add),
+        ledger.lost_units(),
     );
     page.gauge(
         "tollgate_slots_owned",

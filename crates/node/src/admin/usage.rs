@@ -35,6 +35,10 @@ use utoipa_axum::routes;
 const SEAL_WAIT: Duration = Duration::from_secs(5);
 /// How often it looks whether they are done.
 const SEAL_POLL: Duration = Duration::from_millis(50);
+/// How many open periods are looked at while the ledger's lock is held.
+const PERIODS_AT_ONCE: usize = 2048;
+/// How often a license's past usage is summed bit by bit, before it is summed under one lock.
+const PAST_SUM_ATTEMPTS: usize = 3;
 
 /// The routes of this module.
 pub(super) fn routes() -> Routes {
@@ -105,19 +109,21 @@ async fn statement_extent(
     period: &Name,
     [customer, license]: [&Option<Name>; 2],
 ) -> Result<Extent, Problem> {
+    let is_wanted = |ledger: &Ledger, id: &Name, name: &Name| {
+        let owner = || Some(&ledger.catalog().license(id.as_str())?.customer);
+        name.as_str().starts_with(period.as_str())
+            && license.as_ref().is_none_or(|it| it == id)
+            && customer.as_ref().is_none_or(|it| owner() == Some(it))
+    };
+    // This is asked first, so a period that closes meanwhile gets the warning or the wait below.
+    let is_open = has_open_period(state, is_wanted).await;
     let once_sealed = |ledger: &Ledger| {
-        let owner = |id: &Name| Some(&ledger.catalog().license(id.as_str())?.customer);
-        let is_wanted = |id: &Name, name: &Name| {
-            name.as_str().starts_with(period.as_str())
-                && license.as_ref().is_none_or(|it| it == id)
-                && customer.as_ref().is_none_or(|it| owner(id) == Some(it))
-        };
-        if ledger.is_sealing_statement(is_wanted) {
+        if ledger.is_sealing_statement(|id, name| is_wanted(ledger, id, name)) {
             return None;
         }
         let from = from.max(ledger.earliest_usage_of(period));
         let mut extent = Extent::since(ledger, from);
-        if ledger.has_open_period(is_wanted) {
+        if is_open {
             extent.warnings.push(format!(
                 "a statement of {period} is still open, so its records are not complete yet"
             ));
@@ -143,6 +149,32 @@ async fn statement_extent(
             )));
         }
         tokio::time::sleep(SEAL_POLL).await;
+    }
+}
+
+/// True if `is_wanted` accepts the license and the name of any open period. Every license in use has
+/// such a period, so they are read bit by bit.
+async fn has_open_period(
+    state: &AdminState,
+    is_wanted: impl Fn(&Ledger, &Name, &Name) -> bool,
+) -> bool {
+    let mut after = None;
+    loop {
+        {
+            let ledger = state.ledger.read();
+            let mut last = None;
+            for (key, period) in ledger.open_periods_after(after).take(PERIODS_AT_ONCE) {
+                if is_wanted(&ledger, &key.0, &period.name) {
+                    return true;
+                }
+                last = Some(key);
+            }
+            after = last.cloned();
+        }
+        if after.is_none() {
+            return false;
+        }
+        tokio::task::yield_now().await;
     }
 }
 
@@ -373,7 +405,7 @@ async fn list_usage_totals(
     licenses.truncate(limit);
     let mut totals = Vec::new();
     for license in &licenses {
-        totals.push(totals_of(&state.ledger.read(), license));
+        totals.push(license_totals(&state, license).await);
         tokio::task::yield_now().await;
     }
     Ok(Json(LicenseTotalsPage {
@@ -383,13 +415,38 @@ async fn list_usage_totals(
     }))
 }
 
-/// Reads all of a license's sums under one lock, because they must belong to the same moment.
-fn totals_of(ledger: &Ledger, license: &Name) -> LicenseTotals {
+/// Reads a license's sums, which must all belong to the same moment.
+///
+/// A license with many keys has some 100,000 usage records, which are too many to read under one
+/// lock. Those of past hours rarely change, so they are summed beforehand, and that sum is used if
+/// none has changed since.
+async fn license_totals(state: &AdminState, license: &Name) -> LicenseTotals {
+    for _ in 0..PAST_SUM_ATTEMPTS {
+        let (index, first, recent) = {
+            let ledger = state.ledger.read();
+            let first = ledger.first_comparable_hour();
+            (ledger.index(), first, ledger.first_recent_hour().max(first))
+        };
+        let mut past = hourly_usage(state, license, first).await;
+        past.retain(|(_, hour), _| *hour < recent);
+        let ledger = state.ledger.read();
+        if ledger.past_usage_changed_at() <= index && ledger.first_comparable_hour() == first {
+            return totals_of(&ledger, license, &past, recent);
+        }
+    }
+    totals_of(&state.ledger.read(), license, &Hourly::new(), 0)
+}
+
+/// The sums of a license. `past` has its usage from before the hour `recent`.
+fn totals_of(ledger: &Ledger, license: &Name, past: &Hourly, recent: u64) -> LicenseTotals {
     type Sums<'a> = BTreeMap<(Option<&'a Name>, &'a Name), u64>;
     let [mut counted, mut open, mut unsealed, mut unsealed_counted]: [Sums<'_>; 4] =
         Default::default();
     let first = ledger.first_comparable_hour();
-    for (key, units) in ledger.usage_of(license, first..u64::MAX, None) {
+    for ((meter, _), units) in past {
+        add(&mut counted, (None, meter), *units);
+    }
+    for (key, units) in ledger.usage_of(license, first.max(recent)..u64::MAX, None) {
         if key.environment == Environment::Live {
             add(&mut counted, (None, &key.meter), units);
         }

@@ -21,7 +21,7 @@ use serde_bytes::ByteBuf;
 
 use super::fault::{Doing, StoreError};
 use super::log::{entry_name, index_of};
-use super::machine::{Change, Machine};
+use super::machine::{Change, Machine, RestoreError};
 use super::record::{self, RECORD_BYTES_MAX};
 use super::state::Applied;
 use super::store::Shared;
@@ -130,12 +130,37 @@ pub(crate) fn records(
     state: &sled::Tree,
     generation: u32,
 ) -> impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), StoreError>> {
-    state.scan_prefix(state_key(generation, b"")).map(|item| {
-        let (full, value) = item.doing("read from")?;
-        let key = full[5..].to_vec();
-        let content = record::unwrap(&full, &value, || state_name(&full[5..]))?.to_vec();
-        Ok((key, content))
-    })
+    state
+        .scan_prefix(state_key(generation, b""))
+        .map(unwrap_state)
+}
+
+/// Restores a machine from the records of one generation. It does not read the machine's archive,
+/// which can be far larger than all other records together.
+pub(crate) fn restore(
+    machine: &mut dyn Machine,
+    state: &sled::Tree,
+    generation: u32,
+    digest: u128,
+) -> Result<(), RestoreError> {
+    let (prefix, archived) = (state_key(generation, b""), machine.archived_keys());
+    let before = state.range(prefix.clone()..state_key(generation, &archived.start));
+    let after = state
+        .range(state_key(generation, &archived.end)..)
+        .take_while(|item| match item {
+            Ok((key, _)) => key.starts_with(&prefix),
+            Err(_) => true,
+        });
+    machine.restore(&mut before.chain(after).map(unwrap_state), digest)
+}
+
+/// The key and the content of a state record that was read from the tree.
+fn unwrap_state(
+    item: sled::Result<(sled::IVec, sled::IVec)>,
+) -> Result<(Vec<u8>, Vec<u8>), StoreError> {
+    let (full, value) = item.doing("read from")?;
+    let content = record::unwrap(&full, &value, || state_name(&full[5..]))?.to_vec();
+    Ok((full[5..].to_vec(), content))
 }
 
 fn changes_key(number: u64, part: u32) -> Vec<u8> {
@@ -174,7 +199,7 @@ pub(crate) fn write(shared: &Shared, gate: &mut Gate) -> Result<(), StoreError> 
             return Ok(());
         }
         (
-            machine.take_dirty(),
+            machine.capture_dirty(),
             machine.take_audit(),
             applied,
             machine.digest(),
@@ -195,7 +220,7 @@ pub(crate) fn write(shared: &Shared, gate: &mut Gate) -> Result<(), StoreError> 
         put_audit(&shared.audit, sequence, &content)?;
         next.audit_head = next.audit_head.max(Some(sequence));
     }
-    let packs = pack(dirty);
+    let packs = pack(dirty());
     for pack in &packs {
         let key = changes_key(next.number, next.parts);
         let value = record::wrap(&key, &record::encode(pack)?);
@@ -308,11 +333,7 @@ pub(crate) fn load(
         };
     };
     finish(state, &mut checkpoint)?;
-    machine
-        .restore(
-            &mut records(state, checkpoint.generation),
-            checkpoint.digest,
-        )
+    restore(machine, state, checkpoint.generation, checkpoint.digest)
         .map_err(|source| StoreError::restore("the state in tree state".into(), source))?;
     if let Some(head) = checkpoint.audit_head {
         let key = head.to_be_bytes();
@@ -330,7 +351,8 @@ fn pause_after(took: Duration) -> Duration {
 }
 
 /// Runs the checkpointer until the store closes or a write fails. It wakes every `interval` and
-/// writes a checkpoint if [`pause_after`] has passed. It always writes one when the store closes.
+/// writes a checkpoint if [`pause_after`] has passed, or if the machine needs one to free memory. It
+/// always writes one when the store closes.
 pub(crate) fn run(
     shared: &Arc<Shared>,
     interval: Duration,
@@ -347,7 +369,7 @@ pub(crate) fn run(
             // meanwhile.
             if let Ok(mut gate) = shared.gate.clone().try_lock_owned() {
                 let began = Instant::now();
-                if closing || began >= due {
+                if closing || began >= due || shared.machine_mut()?.needs_checkpoint() {
                     write(shared, &mut gate)?;
                     due = began + pause_after(began.elapsed());
                 }

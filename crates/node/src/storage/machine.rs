@@ -4,6 +4,7 @@
 //! the same way. [`super::state`] applies entries to the machine and writes its records.
 
 use std::any::Any;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::fault::StoreError;
@@ -90,6 +91,24 @@ pub trait Machine: Any + Send + Sync {
 
     /// The records changed since the last call, each once, with what they are now.
     fn take_dirty(&mut self) -> Vec<Change>;
+
+    /// Like [`Machine::take_dirty`], but may leave work to the returned function. The store calls
+    /// that after it has released the lock that `apply` needs.
+    fn capture_dirty(&mut self) -> Box<dyn FnOnce() -> Vec<Change>> {
+        let changes = self.take_dirty();
+        Box::new(move || changes)
+    }
+
+    /// True if so much waits in memory for the next checkpoint that it should not be put off.
+    fn needs_checkpoint(&self) -> bool {
+        false
+    }
+
+    /// The keys of the records that the machine stores but does not keep in memory. The store may
+    /// leave them out of the records that it passes to [`Machine::restore`].
+    fn archived_keys(&self) -> Range<Vec<u8>> {
+        Vec::new()..Vec::new()
+    }
 
     /// Returns the number and content of each audit entry produced since the last call. A replay
     /// produces the same entries again.

@@ -227,18 +227,15 @@ fn install(
     // Restore into a separate machine. A large state takes seconds, and the node keeps reading the
     // current one meanwhile.
     let mut restored = shared.machine_mut()?.blank();
-    restored
-        .restore(
-            &mut checkpoint::records(&shared.state, next.generation),
-            head.digest,
-        )
-        .map_err(|source| match source {
+    checkpoint::restore(&mut *restored, &shared.state, next.generation, head.digest).map_err(
+        |source| match source {
             RestoreError::Newer { found, known } => shared.stop_as_too_old(format!(
                 "the leader's snapshot has cluster version {found}, and this build supports \
                  versions up to {known}"
             )),
             source => StoreError::restore(format!("the state in {}", received.name()), source),
-        })?;
+        },
+    )?;
     {
         let mut machine = shared.machine_mut()?;
         machine.exchange(&mut *restored);
