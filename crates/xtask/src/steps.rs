@@ -453,6 +453,28 @@ const BY_HAND: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "customers",
+        shows: "CPU and latency of checks for 10,000 quiet customers, beside Redis (needs redis-server); takes 12 minutes",
+        before: &["build", "--release"],
+        args: &["bench", "-p", "tollgate-benches", "--bench", "customers"],
+        ..CARGO
+    },
+    Step {
+        name: "sizing",
+        shows: "memory, disk, and the time of apply, restart and snapshot for 100,000 and 1,000,000 customers",
+        before: &["build", "--release"],
+        args: &[
+            "bench",
+            "-p",
+            "tollgate-benches",
+            "--bench",
+            "customers",
+            "--",
+            "sizing",
+        ],
+        ..CARGO
+    },
+    Step {
         name: "golden",
         shows: "rewrites the expected answers of the core's scripts; read the diff before you commit it",
         args: &["test", "-p", "tollgate-core"],

@@ -1,0 +1,180 @@
+//! Starts child processes, reads their CPU time and memory from `/proc`, and cleans up after them.
+
+use crate::Failure;
+use crate::options::Options;
+use rustix::process::{Pid, Signal, kill_process};
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// The longest wait for anything. Loading a million customers on a slow machine takes minutes.
+const DEADLINE: Duration = Duration::from_secs(30 * 60);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The unit of the times in `/proc/PID/stat`.
+const CLOCK_TICK: Duration = Duration::from_millis(10);
+
+/// The lines of a process's log that an error quotes.
+const LOG_LINES: usize = 10;
+
+/// Waits until `is_done` returns true. `what` completes the sentence "timed out waiting for".
+pub(crate) fn wait_for(
+    what: &str,
+    mut is_done: impl FnMut() -> Result<bool, Failure>,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    while !is_done()? {
+        if began.elapsed() > DEADLINE {
+            return Err(format!("timed out waiting for {what}").into());
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// A new directory, which is removed when it is dropped unless `--keep` was given.
+pub(crate) struct Scratch {
+    pub(crate) path: PathBuf,
+    keep: bool,
+}
+
+impl Scratch {
+    pub(crate) fn create(options: &Options, name: &str) -> Result<Self, Failure> {
+        let name = format!("tollgate-customers-{}-{name}", std::process::id());
+        let (path, keep) = (options.dir.join(name), options.keep);
+        fs::create_dir(&path)
+            .map_err(|error| format!("cannot create {}: {error}", path.display()))?;
+        Ok(Self { path, keep })
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        if !self.keep {
+            let _ = fs::remove_dir_all(&self.path);
+        }
+    }
+}
+
+/// A process's resident memory in MB, now and at its peak.
+#[derive(Clone, Copy)]
+pub(crate) struct Memory {
+    pub(crate) resident: f64,
+    pub(crate) peak: f64,
+}
+
+/// A child process that is killed when it is dropped.
+pub(crate) struct Process {
+    pub(crate) name: String,
+    child: Child,
+    log: PathBuf,
+}
+
+impl Process {
+    /// Runs `program` in `dir`, with its output in `NAME.out` and its errors in `NAME.log`.
+    ///
+    /// The kernel kills the child when the calling thread ends, so that no server survives a
+    /// benchmark that was itself killed.
+    pub(crate) fn start(
+        name: &str,
+        dir: &Path,
+        program: impl AsRef<OsStr>,
+        arguments: &[&str],
+    ) -> Result<Self, Failure> {
+        let log = dir.join(format!("{name}.log"));
+        let mut command = Command::new("setpriv");
+        // These variables would override the generated configuration.
+        for (variable, _) in std::env::vars_os() {
+            if variable.as_encoded_bytes().starts_with(b"TOLLGATE_") && variable != "TOLLGATE_LOG" {
+                command.env_remove(variable);
+            }
+        }
+        let child = command
+            .args(["--pdeathsig", "KILL"])
+            .arg(program)
+            .args(arguments)
+            .current_dir(dir)
+            .stdin(Stdio::null())
+            .stdout(File::create(log.with_extension("out"))?)
+            .stderr(File::options().create(true).append(true).open(&log)?)
+            .spawn()
+            .map_err(|error| format!("cannot run setpriv, which is in util-linux: {error}"))?;
+        let name = name.to_owned();
+        Ok(Self { name, child, log })
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// The CPU time so far. Unlike the counters of each thread, it includes threads that have ended.
+    pub(crate) fn cpu(&self) -> Result<Duration, Failure> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid()))?;
+        let (_, after_name) = stat.rsplit_once(") ").unwrap_or_default();
+        let fields: Vec<&str> = after_name.split(' ').collect();
+        match (fields.first(), fields.get(11..13)) {
+            (Some(&state), Some([user, system])) if state != "Z" => {
+                Ok(CLOCK_TICK * (user.parse::<u32>()? + system.parse::<u32>()?))
+            }
+            _ => Err(self.failure("has exited")),
+        }
+    }
+
+    pub(crate) fn memory(&self) -> Result<Memory, Failure> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid()))?;
+        let megabytes = |field: &str| {
+            let line = status.lines().find_map(|line| line.strip_prefix(field))?;
+            let kibibytes: f64 = line.split_whitespace().next()?.parse().ok()?;
+            Some(kibibytes * 1024.0 / 1e6)
+        };
+        match (megabytes("VmRSS:"), megabytes("VmHWM:")) {
+            (Some(resident), Some(peak)) => Ok(Memory { resident, peak }),
+            _ => Err(self.failure("has exited")),
+        }
+    }
+
+    /// Waits until `is_ready` returns true, and fails if the process exits first.
+    pub(crate) fn wait_until(&self, mut is_ready: impl FnMut() -> bool) -> Result<(), Failure> {
+        wait_for(&format!("{} to be ready", self.name), || {
+            self.cpu().map(|_| is_ready())
+        })
+    }
+
+    /// Waits for a successful exit, and returns the highest peak memory that was seen, in MB.
+    pub(crate) fn finish(&mut self) -> Result<f64, Failure> {
+        let mut peak = 0.0;
+        wait_for(&format!("{} to exit", self.name), || {
+            peak = self.memory().map_or(peak, |memory| memory.peak);
+            match self.child.try_wait()? {
+                Some(status) if !status.success() => {
+                    Err(self.failure(&format!("failed ({status})")))
+                }
+                status => Ok(status.is_some()),
+            }
+        })?;
+        Ok(peak)
+    }
+
+    /// Shuts the process down gracefully.
+    pub(crate) fn stop(&mut self) -> Result<(), Failure> {
+        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        self.finish().map(drop)
+    }
+
+    fn failure(&self, what: &str) -> Failure {
+        let log = fs::read_to_string(&self.log).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().collect();
+        let end = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
+        format!("{} {what}. Its log ends with:\n{end}", self.name).into()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
