@@ -103,6 +103,7 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
         Command::Edge(args) => on_runtime(commands::edge::run(args)),
         Command::Certs(args) => commands::certs::run(cli.output, args),
         Command::Backtest(args) => commands::backtest::run(cli.output, args),
+        Command::Chaos(args) => on_runtime(commands::chaos::run(cli.output, args)),
         Command::Replay(args) => on_runtime(commands::replay::run(cli.output, args)),
         Command::Apply(args) => on_runtime(commands::apply::apply(cli.output, args)),
         Command::Export(args) => on_runtime(commands::export::run(cli.output, args)),

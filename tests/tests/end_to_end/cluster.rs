@@ -171,6 +171,11 @@ impl Cluster {
         drop(self.nodes.remove(node - 1));
     }
 
+    /// The process ids of the nodes that run, in the order in which they were started.
+    pub(crate) fn node_pids(&self) -> Vec<u32> {
+        self.nodes.iter().map(Process::pid).collect()
+    }
+
     /// The logs of the nodes that run.
     pub(crate) fn logs(&self) -> String {
         self.nodes.iter().map(Process::said).collect()

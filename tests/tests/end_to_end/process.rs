@@ -29,6 +29,7 @@ pub(crate) enum Exit {
     NotFound,
     Conflict,
     Unavailable,
+    Violated,
 }
 
 impl Exit {
@@ -41,6 +42,7 @@ impl Exit {
             Some(4) => Self::NotFound,
             Some(5) => Self::Conflict,
             Some(6) => Self::Unavailable,
+            Some(7) => Self::Violated,
             _ => panic!("{status} is no exit code of ours"),
         }
     }
@@ -159,6 +161,10 @@ impl Process {
         if let Some(status) = self.child.try_wait().unwrap() {
             panic!("{} ended with {status}: {}", self.name, self.said());
         }
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

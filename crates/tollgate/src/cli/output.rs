@@ -44,6 +44,8 @@ pub enum Exit {
     Conflict = 5,
     /// The cluster is unavailable: no node responded, or there is no leader or no majority.
     Unavailable = 6,
+    /// `tollgate chaos` found that a guarantee was violated.
+    Violated = 7,
     /// A running node could not write to its storage: [`tollgate_node::storage::EXIT_STORAGE`]. A
     /// failed sync exits with 74 and a bug with 70, before anything else is printed.
     Storage = 75,
@@ -61,6 +63,7 @@ Exit codes:
   4   The named record does not exist
   5   The change conflicts with the catalog's revision or with an existing record
   6   The cluster or the edge is unavailable
+  7   A chaos test found that a guarantee was violated
 A node can also exit with:
   70  An internal error (a bug)
   74  Syncing data to disk failed
@@ -182,6 +185,12 @@ pub fn show_pending(format: Format, pending: &PendingChange, failure: &Failure) 
 /// Prints a warning.
 pub fn warn(line: impl AsRef<str>) {
     eprintln!("tollgate: {}", line.as_ref());
+}
+
+/// Prints a line of progress to standard error. Unlike the other functions here, it cannot end the
+/// process if nobody reads the output, so it is safe to call while a cleanup is outstanding.
+pub fn note(line: impl AsRef<str>) {
+    let _ = writeln!(io::stderr().lock(), "{}", line.as_ref());
 }
 
 /// Prints a string unchanged, whatever the format.

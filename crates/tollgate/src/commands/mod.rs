@@ -7,6 +7,7 @@ pub mod audit;
 pub mod backtest;
 pub mod certs;
 mod change;
+pub mod chaos;
 pub mod cluster;
 pub mod credit;
 pub mod delivery;

@@ -1,6 +1,7 @@
 //! End-to-end tests of billing, deliveries, access control and the rest of the admin API.
 
 mod access;
+mod chaos;
 mod console;
 mod delivery;
 mod deploy;

@@ -3,8 +3,13 @@
 //! Its size does not grow with the number of requests, because it holds buckets of time and
 //! histograms instead of single requests. Times are milliseconds since the load started.
 
+mod charts;
 mod model;
+mod page;
 mod series;
+mod svg;
+pub(crate) mod text;
+mod timeline;
 
 pub use model::{
     Fact, Fault, LimitChange, LimitUse, Property, Recovery, Report, Status, VIOLATIONS_KEPT,
@@ -12,16 +17,46 @@ pub use model::{
 };
 pub use series::{Bucket, Histogram, Outcome, Traffic, Units};
 
+use serde::Serialize;
 use std::io;
 use std::path::Path;
 
+/// The version of the JSON format. Adding a field does not change it.
+const FORMAT: u32 = 1;
+
+/// The contents of `report.json`.
+#[derive(Serialize)]
+struct Document<'a> {
+    format: u32,
+    tollgate_version: &'static str,
+    verdict: Verdict,
+    #[serde(flatten)]
+    report: &'a Report,
+}
+
 impl Report {
+    /// Renders the report as a page that needs no other file, no network and no JavaScript.
+    #[must_use]
+    pub fn html(&self) -> String {
+        page::render(self)
+    }
+
     /// Writes `report.json` and `report.html` into `directory`, which is created if necessary.
     ///
     /// # Errors
     /// Fails if a file cannot be written.
     pub fn write(&self, directory: &Path) -> io::Result<()> {
+        let document = Document {
+            format: FORMAT,
+            tollgate_version: env!("CARGO_PKG_VERSION"),
+            verdict: self.verdict(),
+            report: self,
+        };
         std::fs::create_dir_all(directory)?;
-        std::fs::write(directory.join("report.json"), serde_json::to_vec(self)?)
+        std::fs::write(
+            directory.join("report.json"),
+            serde_json::to_vec(&document)?,
+        )?;
+        std::fs::write(directory.join("report.html"), self.html())
     }
 }

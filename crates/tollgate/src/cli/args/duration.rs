@@ -63,7 +63,7 @@ pub(super) fn clock_ahead(text: &str) -> Result<i32, String> {
         .map_err(|_| format!("expected between {} and {} seconds", i32::MIN, i32::MAX))
 }
 
-/// Parses `status --wait`.
+/// Parses `status --wait` and the durations of `chaos`.
 pub(super) fn wait(text: &str) -> Result<Duration, String> {
     u64::try_from(seconds(text)?)
         .ok()

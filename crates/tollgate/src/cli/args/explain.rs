@@ -53,7 +53,7 @@ fn path(text: &str) -> Result<String, &'static str> {
     path.ok_or("expected a path that starts with a slash, such as /v1/orders")
 }
 
-fn edge(text: &str) -> Result<HostPort, &'static str> {
+pub(super) fn edge(text: &str) -> Result<HostPort, &'static str> {
     let address = text.strip_prefix("http://").unwrap_or(text);
     let address = address.trim_end_matches('/').parse();
     address.or(Err(

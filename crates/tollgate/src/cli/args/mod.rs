@@ -5,6 +5,7 @@
 mod access;
 mod billing;
 mod catalog;
+mod chaos;
 mod cluster;
 mod connection;
 mod delivery;
@@ -20,6 +21,7 @@ mod traffic;
 pub use access::{AccessReview, Approval, Decide, NewToken, Policy, ReviewFormat, Token};
 pub use billing::{Credit, Events};
 pub use catalog::{Apply, Export, Import, Key, KeyImport, Keys};
+pub use chaos::Chaos;
 pub use cluster::{Certs, Cluster, Config, DAYS_MAX, Demo, NewNode, Node, Server, Status};
 pub use connection::{Admin, Change, Reach};
 pub use delivery::{
@@ -238,4 +240,10 @@ pub enum Command {
     /// The report shows which customers the plan would have refused, when and by which limit, and
     /// how much it would have billed.
     Backtest(Backtest),
+    /// Test your own cluster under load while your commands inject faults, and write a report.
+    ///
+    /// The test creates a plan, customers and test keys of its own, which are never billed. The
+    /// faults are real, and affect every user of the cluster. The exit code is 7 if a guarantee
+    /// was violated. The hooks file is described in jepsen/README.md.
+    Chaos(Chaos),
 }
