@@ -1,4 +1,4 @@
-//! The request and the response of `POST /apply`.
+//! The requests and the responses of `POST /apply` and `POST /apply/step`.
 
 use super::{
     AnonymousEntry, CustomerEntry, IdentityProviderEntry, KeyEntry, LicenseEntry, MeterEntry,
@@ -7,7 +7,7 @@ use super::{
 use crate::common::is_default;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 /// A catalog file to apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -88,4 +88,56 @@ pub struct Difference {
     pub before: Option<Value>,
     /// The record after the change, or null.
     pub after: Option<Value>,
+}
+
+/// The query of `POST /apply/step`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct StepQuery {
+    /// If this is true, the response says what would change, and nothing is changed.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// If this is true, the entries of the diff name their records but have no `before` and `after`.
+    #[serde(default)]
+    pub brief: bool,
+}
+
+/// Some records of a catalog file that is applied in several steps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StepRequest {
+    /// The records of this step.
+    pub file: CatalogFile,
+    /// For a dry run: records that earlier steps will have written, and that this step refers to.
+    /// They are not part of the diff. A real step ignores them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub earlier: CatalogFile,
+    /// The reason for the audit log. It may be sent in `X-Tollgate-Reason` instead.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reason: Option<String>,
+}
+
+/// What one step changed, or would change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StepApplied {
+    /// The result, as `POST /apply` gives it.
+    pub applied: Applied,
+    /// After a dry run: true if the approval policy covers a record that would change.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub needs_approval: bool,
+    /// After a dry run: how many more records the catalog can hold.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub room: Option<CatalogRoom>,
+}
+
+/// How many more records of each kind the catalog can hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CatalogRoom {
+    /// Customers.
+    pub customers: usize,
+    /// Licenses.
+    pub licenses: usize,
+    /// Keys of all kinds.
+    pub keys: usize,
 }

@@ -1,13 +1,16 @@
-//! `POST /apply`, which applies a catalog file or shows what it would change.
+//! `POST /apply`, which applies a catalog file or shows what it would change, and
+//! `POST /apply/step`, which does the same for some records of a large file.
+//!
+//! A node keeps nothing between the steps of a file, so a client can continue at any other node.
 //!
 //! A file gives the SHA-256 of each key's secret, and this module computes the HMAC under the pepper
 //! that is stored.
 
-use super::AdminState;
-use super::changes::{About, Changed, catch_up, judged, pepper, read, submit};
+use super::changes::{About, Changed, catch_up, judged, parse, pepper, read, submit};
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use super::version;
+use super::{AdminState, STEP_BYTES_MAX};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Query, State};
@@ -15,11 +18,14 @@ use axum::http::HeaderMap;
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
-use tollgate_api::catalog::{Applied, ApplyRequest, Difference};
+use tollgate_api::catalog::{
+    Applied, ApplyRequest, CatalogRoom, Difference, StepApplied, StepQuery, StepRequest,
+};
 use tollgate_api::common::DryRun;
 use tollgate_core::admin::{self, AdminCommand, AdminReply, Change, Item, ItemView, Trial};
 use tollgate_core::audit::AuditEntry;
-use tollgate_core::file::CatalogFile;
+use tollgate_core::file::{CatalogFile, FileItems};
+use tollgate_core::ids::Revision;
 use tollgate_core::version::CLUSTER_VERSION_2;
 
 /// Records looked up for a dry run while the replica's lock is held.
@@ -33,6 +39,17 @@ const TRIALS_MAX: usize = 5;
 #[serde(deny_unknown_fields)]
 struct Apply {
     file: CatalogFile,
+    #[serde(default)]
+    reason: Option<String>,
+}
+
+/// A [`StepRequest`] whose values are not yet typed.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Step {
+    file: CatalogFile,
+    #[serde(default)]
+    earlier: CatalogFile,
     #[serde(default)]
     reason: Option<String>,
 }
@@ -55,37 +72,111 @@ pub(super) async fn apply(
     // A dry run leaves no audit entry, so it needs no reason.
     let unneeded = query.dry_run.then(|| "a dry run".to_owned());
     let about = About::new(&caller, &headers, request.reason.or(unneeded))?;
-    let checked = request
-        .file
-        .validate()
-        .map_err(|problems| problem::invalid(&problems))?;
-    let pepper = pepper(&state)?;
+    let items = items_of(&state, validate(&request.file)?).await?;
+    let (revision, applied) = if query.dry_run {
+        let (revision, step) = dry_run(&state, about, Vec::new(), items, false).await?;
+        (revision, step.applied)
+    } else {
+        submit_all(&state, commands(&about, items)?).await?
+    };
+    Ok((Extension(revision), Json(applied)))
+}
+
+/// Apply one step of a large catalog file
+///
+/// Creates or updates the records of the step, either all of them or none. The body may have 32 MiB,
+/// but leases wait while a step is written, so send a few hundred records at a time. Repeating a step
+/// changes nothing, so it needs no idempotency key.
+#[utoipa::path(post, path = "/admin/v1/apply/step", tag = "catalog",
+    params(StepQuery),
+    request_body = StepRequest,
+    responses((status = 200, description = "What changed, or would change.", body = StepApplied)))]
+pub(super) async fn step(
+    State(state): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<StepQuery>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Changed<StepApplied>, Problem> {
+    let bytes = axum::body::to_bytes(body, STEP_BYTES_MAX)
+        .await
+        .map_err(|_| problem::too_large(STEP_BYTES_MAX))?;
+    let (earlier, checked, reason) = off_runtime(move || {
+        let step: Step = parse(&bytes)?;
+        Ok::<_, Problem>((validate(&step.earlier)?, validate(&step.file)?, step.reason))
+    })
+    .await??;
+    let unneeded = query.dry_run.then(|| "a dry run".to_owned());
+    let about = About::new(&caller, &headers, reason.or(unneeded))?;
+    let items = items_of(&state, checked).await?;
+    if query.dry_run {
+        let earlier = items_of(&state, earlier).await?;
+        let (revision, step) = dry_run(&state, about, earlier, items, query.brief).await?;
+        return Ok((Extension(revision), Json(step)));
+    }
+    let mut commands = commands(&about, items)?;
+    // The ledger remembers only its last replies. Thousands of steps with generated keys would push
+    // out the replies that make other clients' retries safe.
+    if let [only] = commands.as_mut_slice()
+        && !headers.contains_key("idempotency-key")
+    {
+        only.idempotency_key = None;
+    }
+    let (revision, applied) = submit_all(&state, commands).await?;
+    let step = StepApplied {
+        applied,
+        ..StepApplied::default()
+    };
+    Ok((Extension(revision), Json(step)))
+}
+
+/// Runs long work on a thread of its own, so that it does not hold up the tasks that serve edges.
+async fn off_runtime<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Problem> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| problem::internal(error.to_string()))
+}
+
+fn validate(file: &CatalogFile) -> Result<FileItems, Problem> {
+    file.validate()
+        .map_err(|problems| problem::invalid(&problems))
+}
+
+/// Completes a file's records with what only a node knows.
+async fn items_of(state: &AdminState, checked: FileItems) -> Result<Vec<Item>, Problem> {
+    let pepper = pepper(state)?;
     let mut items = checked.into_items(|sha256| pepper.mac(sha256));
-    choose_zone_rules(&state, &mut items).await?;
+    choose_zone_rules(state, &mut items).await?;
     // Check the whole file, so that a dry run fails too and no part of a rejected file is staged.
     let whole = Change::Apply {
         items: items.clone(),
     };
-    version::require(&state, &whole).await?;
-    if query.dry_run {
-        return dry_run(&state, about, items).await;
-    }
+    version::require(state, &whole).await?;
+    Ok(items)
+}
+
+/// Sends the result of [`commands`] to the ledger.
+async fn submit_all(
+    state: &AdminState,
+    commands: Vec<AdminCommand>,
+) -> Result<(Revision, Applied), Problem> {
     let mut last = None;
-    for command in commands(&about, items)? {
+    for command in commands {
         let staging = matches!(command.change, Change::Stage { .. });
-        match submit(&state, command).await? {
+        match submit(state, command).await? {
             AdminReply::Staged { .. } if staging => {}
             reply => last = Some(judged(reply)?),
         }
     }
     let (revision, changed) =
         last.ok_or_else(|| problem::internal("the upload was not committed"))?;
-    let body = Applied {
+    let applied = Applied {
         revision: revision.to_string(),
         changed,
         ..Applied::default()
     };
-    Ok((Extension(revision), Json(body)))
+    Ok((revision, applied))
 }
 
 /// Chooses the rules of the items' time zones, which depend on the stored rules and on the cluster
@@ -139,48 +230,64 @@ fn commands(about: &About, items: Vec<Item>) -> Result<Vec<AdminCommand>, Proble
     Ok(staged.chain([about.command(commit)]).collect())
 }
 
-/// What some records would change, tried beside the replica.
+/// What some records would change after the `earlier` ones, tried beside the replica.
 async fn dry_run(
     state: &AdminState,
     about: About,
+    earlier: Vec<Item>,
     items: Vec<Item>,
-) -> Result<Changed<Applied>, Problem> {
+    is_brief: bool,
+) -> Result<(Revision, StepApplied), Problem> {
+    let is_record = |item: &&Item| match item.view() {
+        ItemView::NoRoutes | ItemView::Resource(_) => false,
+        ItemView::Credential(item) => !item.is_removal(),
+        _ => true,
+    };
+    let (records, earlier_count) = (items.iter().filter(is_record).count(), earlier.len());
+    let mut all = earlier;
+    all.extend(items);
     // Otherwise this replica might not yet know the caller's revision or what the file refers to.
     catch_up(&*state.consensus).await?;
     for _ in 0..TRIALS_MAX {
-        let Some(trial) = gather(state, &items).await else {
+        let Some(trial) = gather(state, &all).await else {
             continue;
         };
-        let is_record = |item: &&Item| match item.view() {
-            ItemView::NoRoutes | ItemView::Resource(_) => false,
-            ItemView::Credential(item) => !item.is_removal(),
-            _ => true,
-        };
-        let warnings = state.ledger.read().catalog().warnings(&items);
-        let (revision, records) = (trial.revision(), items.iter().filter(is_record).count());
+        let warnings = state.ledger.read().catalog().warnings(&all);
+        let policy = state.ledger.read().approval_policy();
         let sender = about.command(Change::Apply { items: Vec::new() });
         let judging = move || {
-            trial.judge(
+            let (revision, [customers, licenses, keys]) = (trial.revision(), trial.room());
+            let (earlier, items) = all.split_at(earlier_count);
+            let (reply, audit) = trial.judge_after(
+                earlier,
                 sender.principal,
                 sender.reason,
                 sender.base_revision,
-                &items,
-            )
+                items,
+            );
+            let (_, changed) = judged(reply)?;
+            let written = audit.iter().filter(|entry| entry.after.is_some()).count();
+            let is_protected =
+                |entry: &AuditEntry| policy.iter().any(|kind| kind.covers(&entry.resource));
+            let step = StepApplied {
+                applied: Applied {
+                    revision: revision.to_string(),
+                    changed,
+                    dry_run: true,
+                    unchanged: Some(records.saturating_sub(written)),
+                    diff: Some(audit.iter().map(|it| difference(it, is_brief)).collect()),
+                    warnings,
+                },
+                needs_approval: audit.iter().any(is_protected),
+                room: Some(CatalogRoom {
+                    customers,
+                    licenses,
+                    keys,
+                }),
+            };
+            Ok::<_, Problem>((revision, step))
         };
-        let (reply, audit) = tokio::task::spawn_blocking(judging)
-            .await
-            .map_err(|error| problem::internal(error.to_string()))?;
-        let (_, changed) = judged(reply)?;
-        let written = audit.iter().filter(|entry| entry.after.is_some()).count();
-        let body = Applied {
-            revision: revision.to_string(),
-            changed,
-            dry_run: true,
-            unchanged: Some(records.saturating_sub(written)),
-            diff: Some(audit.iter().map(difference).collect()),
-            warnings,
-        };
-        return Ok((Extension(revision), Json(body)));
+        return off_runtime(judging).await?;
     }
     Err(problem::unavailable(
         "the catalog changed while the file was being compared with it: repeat the request",
@@ -200,9 +307,10 @@ async fn gather(state: &AdminState, items: &[Item]) -> Option<Trial> {
     Some(trial)
 }
 
-fn difference(entry: &AuditEntry) -> Difference {
+fn difference(entry: &AuditEntry, is_brief: bool) -> Difference {
     let value = |text: &Option<Arc<str>>| {
         text.as_deref()
+            .filter(|_| !is_brief)
             .map(|text| serde_json::from_str(text).unwrap_or_else(|_| json!(text)))
     };
     Difference {

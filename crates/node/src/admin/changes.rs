@@ -41,12 +41,17 @@ pub(super) async fn read<T: DeserializeOwned>(body: Body) -> Result<T, Problem> 
     let bytes = axum::body::to_bytes(body, BODY_BYTES_MAX)
         .await
         .map_err(|_| problem::too_large(BODY_BYTES_MAX))?;
+    parse(&bytes)
+}
+
+/// Parses a JSON body. An error names the field that is wrong.
+pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     // serde would also fill a struct from an array, in the order of its fields.
     if !bytes.trim_ascii_start().starts_with(b"{") {
         return Err(problem::malformed("the body must be a JSON object"));
     }
     let invalid = |error: &dyn Display| problem::malformed(format!("the body is invalid: {error}"));
-    let mut json = serde_json::Deserializer::from_slice(&bytes);
+    let mut json = serde_json::Deserializer::from_slice(bytes);
     let request = serde_path_to_error::deserialize(&mut json).map_err(|error| invalid(&error))?;
     json.end().map_err(|error| invalid(&error))?;
     Ok(request)

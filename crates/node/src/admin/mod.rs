@@ -73,10 +73,13 @@ use tollgate_http::{Accepted, Limits, Listener, Protocol};
 use tollgate_wire::quic::Endpoint;
 use tollgate_wire::tls::Tls;
 
-/// The maximum size of a request body, which also limits what `tollgate apply` sends. A larger
-/// catalog is applied in several files. A file of this size takes effect in one log entry, which
-/// keeps every node busy for about a tenth of a second.
+/// The maximum size of a request body. A catalog file of this size takes effect in one log entry,
+/// which keeps every node busy for about a tenth of a second. `tollgate apply` sends a larger file
+/// in steps.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
+/// The maximum size of the body of `POST /apply/step`. Most steps are far smaller, but a route table
+/// or a change that needs approval cannot be divided.
+pub const STEP_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The maximum number of open connections on one listener. Further ones wait in the backlog.
 pub const CONNECTIONS_MAX: usize = 256;
 /// How many open connections may have neither a certificate nor a token yet. Further ones are closed.

@@ -46,7 +46,10 @@ const CHANGE_ERRORS: &[(&str, &str)] = &[
         "412",
         "The catalog has changed since the revision in `If-Match`.",
     ),
-    ("413", "The body is larger than 1 MiB."),
+    (
+        "413",
+        "The body is larger than 1 MiB, or than 32 MiB for a step of a catalog file.",
+    ),
     ("421", "Another node must handle this request."),
     (
         "422",

@@ -201,7 +201,7 @@ pub(super) fn cluster_version(detail: String) -> Problem {
 pub(super) fn too_large(limit: usize) -> Problem {
     let detail = format!(
         "the body is larger than {limit} bytes: split the file and apply the parts in order, so \
-         that each resource exists before another refers to it"
+         that each resource exists before another refers to it. `tollgate apply` does that for you"
     );
     let title = "The body is too large";
     Problem::new(

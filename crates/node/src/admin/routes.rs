@@ -21,7 +21,9 @@ pub(super) fn all() -> Routes {
         .merge(only(roles::BALANCES, balances()))
         .merge(only(
             roles::CATALOG,
-            Routes::new().routes(routes!(apply::apply)),
+            Routes::new()
+                .routes(routes!(apply::apply))
+                .routes(routes!(apply::step)),
         ))
         .merge(only(roles::NODES, membership()))
         .merge(resources::routes())

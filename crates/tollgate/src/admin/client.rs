@@ -304,6 +304,29 @@ impl AdminClient {
         self.ask(&asked).await
     }
 
+    /// Sends a POST request whose JSON body is already encoded. It adds no idempotency key, and tries
+    /// each address only once.
+    ///
+    /// # Errors
+    /// Fails like [`Self::get`]. The message does not say whether a change may have been applied.
+    pub async fn post_encoded<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        headers: &Headers<'_>,
+        body: Bytes,
+    ) -> Result<T, Failure> {
+        let asked = Asked {
+            method: Method::POST,
+            path,
+            headers: [headers, &[JSON]].concat(),
+            body,
+            answer_in: self.patience.change,
+            change: false,
+        };
+        self.ask_around(&asked, Instant::now() + self.patience.total)
+            .await
+    }
+
     async fn ask<T: DeserializeOwned>(&self, asked: &Asked<'_>) -> Result<T, Failure> {
         let begun = Instant::now();
         loop {

@@ -19,7 +19,7 @@ use tollgate_core::terms::{KeyTerms, LicenseTerms, PlanTerms};
 use tollgate_core::time::LedgerTime;
 
 /// The number of records that are shown. The rest are only counted, except with `--output json`.
-const SHOWN_MAX: usize = 200;
+pub const SHOWN_MAX: usize = 200;
 
 /// Fields that are omitted because they are part of the record's name.
 const NAMED: [&str; 3] = ["id", "name", "version"];
@@ -28,6 +28,12 @@ const NAMED: [&str; 3] = ["id", "name", "version"];
 #[must_use]
 pub fn lines(shown: &Value) -> String {
     let diff = shown["diff"].as_array().map_or(&[][..], Vec::as_slice);
+    first_lines(diff, diff.len(), shown["unchanged"].as_u64().unwrap_or(0))
+}
+
+/// Formats a diff of `total` entries, of which `diff` holds at least the first [`SHOWN_MAX`].
+#[must_use]
+pub fn first_lines(diff: &[Value], total: usize, unchanged: u64) -> String {
     let mut text = String::new();
     for entry in diff.iter().take(SHOWN_MAX) {
         let resource = entry["resource"].as_str().unwrap_or_default();
@@ -42,13 +48,13 @@ pub fn lines(shown: &Value) -> String {
         });
         text.push('\n');
     }
-    if diff.len() > SHOWN_MAX {
-        let more = diff.len() - SHOWN_MAX;
+    if total > SHOWN_MAX {
+        let more = total - SHOWN_MAX;
         text.push_str(&format!(
             "… and {more} more records. Use --output json to see all of them\n"
         ));
     }
-    if let Some(unchanged) = shown["unchanged"].as_u64().filter(|count| *count > 0) {
+    if unchanged > 0 {
         text.push_str(&format!("= {} unchanged\n", records(unchanged)));
     }
     text

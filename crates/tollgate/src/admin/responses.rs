@@ -99,6 +99,25 @@ pub async fn pages(
     page: usize,
 ) -> Result<Vec<Value>, Failure> {
     let mut rows = Vec::new();
+    for_each_page(admin, path, kind, page, |found| {
+        rows.extend(found);
+        Ok(())
+    })
+    .await?;
+    Ok(rows)
+}
+
+/// Like [`pages`], but hands each page to `take` instead of keeping all rows.
+///
+/// # Errors
+/// Fails if a page cannot be fetched, or with the error of `take`.
+pub async fn for_each_page(
+    admin: &AdminClient,
+    path: &str,
+    kind: &str,
+    page: usize,
+    mut take: impl FnMut(Vec<Value>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let mut after = String::new();
     let joint = if path.contains('?') { '&' } else { '?' };
     loop {
@@ -106,11 +125,11 @@ pub async fn pages(
             .get(&format!("{path}{joint}limit={page}{after}"))
             .await?;
         if let Value::Array(found) = answer[kind].take() {
-            rows.extend(found);
+            take(found)?;
         }
         match answer["next"].as_str() {
             Some(next) => after = format!("&after={}", encode(next)),
-            None => return Ok(rows),
+            None => return Ok(()),
         }
     }
 }

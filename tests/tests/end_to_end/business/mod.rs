@@ -7,6 +7,7 @@ mod delivery;
 mod deploy;
 mod edges;
 mod monitoring;
+mod large_catalog;
 mod receiver;
 mod resources;
 mod statements;

@@ -40,6 +40,17 @@ impl Trial {
         self.copy.catalog.revision()
     }
 
+    /// How many more customers, licenses and keys the catalog can hold, in this order.
+    #[must_use]
+    pub fn room(&self) -> [usize; 3] {
+        let [_, customers, licenses, keys] = self.copy.catalog.sizes();
+        [
+            upsert::CUSTOMERS_MAX.saturating_sub(customers),
+            upsert::LICENSES_MAX.saturating_sub(licenses),
+            upsert::KEYS_MAX.saturating_sub(keys),
+        ]
+    }
+
     /// Copies what some records of the file name; `false` when the catalog changed since the trial
     /// began: begin anew.
     #[must_use]
@@ -56,7 +67,21 @@ impl Trial {
     /// What applying the whole file would answer, and the audit entries it would make.
     #[must_use]
     pub fn judge(
+        self,
+        principal: Name,
+        reason: Arc<str>,
+        base_revision: Option<Revision>,
+        items: &[Item],
+    ) -> (AdminReply, Vec<AuditEntry>) {
+        self.judge_after(&[], principal, reason, base_revision, items)
+    }
+
+    /// Like [`Self::judge`], as if `earlier` had been applied first. The records that `earlier`
+    /// names must have been copied too, and its changes are left out of the result.
+    #[must_use]
+    pub fn judge_after(
         mut self,
+        earlier: &[Item],
         principal: Name,
         reason: Arc<str>,
         base_revision: Option<Revision>,
@@ -78,6 +103,16 @@ impl Trial {
         };
         let (index, time) = (self.copy.index().saturating_add(1), self.copy.time());
         self.copy.begin(index, time);
+        if !earlier.is_empty() {
+            let reply = upsert::apply(&mut self.copy, &command, earlier);
+            if !matches!(
+                reply,
+                AdminReply::Done { .. } | AdminReply::Unchanged { .. }
+            ) {
+                return (reply, Vec::new());
+            }
+            self.copy.take_audit();
+        }
         let reply = upsert::apply(&mut self.copy, &command, items);
         (reply, self.copy.take_audit())
     }

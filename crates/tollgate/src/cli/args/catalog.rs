@@ -28,6 +28,18 @@ pub struct Apply {
 /// Options of `export`.
 #[derive(Debug, Args)]
 pub struct Export {
+    /// Print a file that can be applied to an empty cluster.
+    ///
+    /// It leaves out the keys that have secrets, which cannot be exported. A plan version that a
+    /// license is pinned to becomes a plan of its own, such as pro.v2.
+    #[arg(long)]
+    pub for_new_cluster: bool,
+    /// Do not start again if the catalog changes while it is read.
+    ///
+    /// Use this for a large catalog that changes all the time. The file can still be applied, but its
+    /// records may be from different revisions.
+    #[arg(long)]
+    pub allow_changes: bool,
     /// The connection to the admin API.
     #[command(flatten)]
     pub admin: Reach,

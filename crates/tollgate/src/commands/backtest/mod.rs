@@ -152,7 +152,7 @@ fn candidate(
     by: By,
     zone: Option<&Zone>,
 ) -> Result<Candidate, Failure> {
-    let (_, items) = apply::read(file)?;
+    let items = apply::read_plans(file)?;
     let subjects = match by {
         By::Ip | By::ForwardedFor => Some(Per::Ip),
         By::User => Some(Per::User),

@@ -37,7 +37,7 @@ impl Catalog {
                     "{path} does not exist. `tollgate init` writes a catalog to start from"
                 )));
             }
-            Some(path) => catalog::read(path)?.0,
+            Some(path) => catalog::read_small(path)?,
             None => toml::from_str(init::TEMPLATE).map_err(Failure::failed)?,
         };
         Ok(Self {

@@ -42,10 +42,10 @@ pub fn run(format: Format, command: &Import) -> Result<(), Failure> {
         Format::Table if notes.is_empty() => {}
         Format::Table => warn("read the notes at the top of the output before you apply it"),
     }
-    let most = tollgate_node::admin::BODY_BYTES_MAX;
+    let most = super::apply::DEFINITIONS_BYTES_MAX;
     if text.len() > most {
         warn(format!(
-            "the file has {} bytes, but `apply` accepts at most {most}. Cover similar paths with one pattern",
+            "the file has {} bytes, but `apply` accepts at most {most} of routes and plans. Cover similar paths with one pattern",
             text.len()
         ));
     }

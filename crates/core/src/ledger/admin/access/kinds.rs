@@ -82,6 +82,14 @@ fn of_items(items: &[Item]) -> ResourceKinds {
     items.iter().filter_map(of_item).collect()
 }
 
+impl Kind {
+    /// True if a policy that names this kind protects an entry of a diff, such as `plan/pro@2`.
+    #[must_use]
+    pub fn covers(self, resource: &str) -> bool {
+        may_be(resource, self)
+    }
+}
+
 /// True if an entry of a diff, such as `plan/pro@2`, may be of this kind.
 ///
 /// A catalog file usually repeats many records that it does not change, and those need no approval.

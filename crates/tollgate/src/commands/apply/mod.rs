@@ -1,21 +1,29 @@
 //! `tollgate apply`: prints the diff between a catalog file and the cluster, and applies it.
+//!
+//! A file that fits one request is sent as it is. A larger one is read into compact [`records`],
+//! which are [`compare`]d with the catalog in batches. Only if all of them are valid are the changed
+//! ones written, in [`steps`].
+
+mod compare;
+mod json_reader;
+mod records;
+mod sender;
+mod source;
+mod steps;
+mod toml_reader;
+
+pub(super) use records::DEFINITIONS_BYTES_MAX;
+pub(super) use source::{FILE_BYTES_MAX, SPLIT_HINT, read_plans, read_small};
 
 use super::change::{if_match, post};
 use crate::admin::client::AdminClient;
 use crate::admin::diff;
 use crate::cli::args::{Apply, Change};
-use crate::cli::output::{Failure, Format, say, show, warn};
+use crate::cli::output::{Failure, Format, Progress, say, show, warn};
 use serde_json::{Value, json};
-use std::path::Path;
+use source::Source;
 use std::time::Duration;
-use tollgate_core::file::{CatalogFile, FileItems};
-
-/// The largest catalog file and the largest request, in bytes. It matches a node's body limit.
-const FILE_BYTES_MAX: usize = tollgate_node::admin::BODY_BYTES_MAX;
-
-/// The advice for a catalog file that is too large.
-pub(super) const SPLIT_HINT: &str = "Split the file and apply the parts in order, so that each \
-    record exists before another refers to it";
+use tollgate_node::admin::BODY_BYTES_MAX;
 
 /// How many times a file is compared and sent if the catalog keeps changing in between.
 const TRIES_MAX: usize = 5;
@@ -31,17 +39,16 @@ const STALE_BASE: Option<u16> = Some(412);
 /// # Errors
 /// Fails with all problems found in the file, or with the node's error message.
 pub async fn apply(format: Format, args: &Apply) -> Result<(), Failure> {
-    let (file, _) = read(&args.file)?;
-    let client = AdminClient::from_args(&args.admin).await?;
+    let file = match source::read(&args.file)? {
+        Source::Small(file, _) => file,
+        Source::Large(records) => return steps::apply(format, args, *records).await,
+    };
     let body = json!({ "file": file, "reason": args.change.reason });
-    let bytes = body.to_string().len();
-    if bytes > FILE_BYTES_MAX {
-        return Err(Failure::usage(format!(
-            "{}: the request would have {bytes} bytes, but the limit is {FILE_BYTES_MAX}. \
-             {SPLIT_HINT}",
-            args.file.display()
-        )));
+    // JSON can be longer than the TOML that it came from.
+    if body.to_string().len() > BODY_BYTES_MAX {
+        return steps::apply(format, args, source::into_records(&args.file, *file)?).await;
     }
+    let client = AdminClient::from_args(&args.admin).await?;
     if args.dry_run {
         let shown = try_out(&client, &args.change, &body).await?;
         return show(format, &shown, |shown| {
@@ -53,9 +60,19 @@ pub async fn apply(format: Format, args: &Apply) -> Result<(), Failure> {
 }
 
 fn sentence(done: &Value, verb: &str) -> String {
-    let changed = diff::records(done["changed"].as_u64().unwrap_or(0));
     let revision = done["revision"].as_str().unwrap_or("unknown");
+    summary(done["changed"].as_u64().unwrap_or(0), verb, revision)
+}
+
+fn summary(changed: u64, verb: &str, revision: &str) -> String {
+    let changed = diff::records(changed);
     format!("{changed} {verb}; the catalog is at revision {revision}")
+}
+
+/// Shows progress on standard error. It does so with `--output json` too, because a large file takes
+/// minutes, and the last line tells how far a killed command came.
+fn progress(what: &str, total: Option<usize>) -> Progress {
+    Progress::new(Format::Table, what, total.map(|total| total as u64))
 }
 
 /// Asks a node for the diff that the file would produce, without applying it.
@@ -108,60 +125,6 @@ async fn apply_as_shown(
                 }
                 return Ok(shown);
             }
-        }
-    }
-}
-
-/// The parser's error quotes the line that is wrong, so only its number is given if the file has a
-/// private key.
-fn toml_error(text: &str, error: &toml::de::Error) -> String {
-    if !text.contains("PRIVATE KEY") {
-        return error.to_string();
-    }
-    let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-    let line = 1 + before.filter(|byte| *byte == b'\n').count();
-    format!(
-        "line {line}: {}. The file also has a private key (not shown), which must be removed",
-        error.message()
-    )
-}
-
-/// Reads a catalog file and runs the validation that does not need the cluster's catalog.
-///
-/// # Errors
-/// Fails with all problems found in the file.
-pub(super) fn read(path: &Path) -> Result<(CatalogFile, FileItems), Failure> {
-    let wrong = |e: &dyn std::fmt::Display| Failure::usage(format!("{}: {e}", path.display()));
-    let bytes = std::fs::metadata(path).map_err(|e| wrong(&e))?.len();
-    if bytes > FILE_BYTES_MAX as u64 {
-        return Err(wrong(&format!(
-            "the file has {bytes} bytes, but the limit is {FILE_BYTES_MAX}. {SPLIT_HINT}"
-        )));
-    }
-    let text = std::fs::read_to_string(path).map_err(|e| match e.kind() {
-        std::io::ErrorKind::InvalidData => wrong(&"the file is not UTF-8. Save it as UTF-8"),
-        _ => wrong(&e),
-    })?;
-    let file: CatalogFile = if path.extension().is_some_and(|end| end == "json") {
-        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|e| wrong(&e))?
-    } else {
-        toml::from_str(&text).map_err(|e| wrong(&toml_error(&text, &e)))?
-    };
-    // Report problems before anything is sent. The node validates again, against its catalog.
-    match file.validate() {
-        Ok(items) => {
-            for warning in file.warnings() {
-                warn(format!("{}: {warning}", path.display()));
-            }
-            Ok((file, items))
-        }
-        Err(problems) if problems.len() == 1 => Err(wrong(&problems[0])),
-        Err(problems) => {
-            let lines: String = problems
-                .iter()
-                .map(|problem| format!("\n  {problem}"))
-                .collect();
-            Err(wrong(&format!("{} problems{lines}", problems.len())))
         }
     }
 }
