@@ -7,9 +7,10 @@
 
 mod line;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -38,6 +39,17 @@ pub enum Direction {
 /// Both directions, in the order in which a link keeps them.
 const DIRECTIONS: [Direction; 2] = [Direction::Out, Direction::Back];
 
+/// A rule that drops the datagrams of one client in one direction.
+#[derive(Debug, Clone)]
+pub struct Block {
+    /// The client's address.
+    pub client: SocketAddr,
+    /// The direction in which its datagrams are dropped.
+    pub direction: Direction,
+    /// Counts the datagrams that the rule has dropped. Rules that share a counter form a group.
+    pub dropped: Arc<AtomicU64>,
+}
+
 /// A running proxy for one link; dropping it ends it.
 #[derive(Debug)]
 pub struct Proxy {
@@ -64,7 +76,7 @@ impl Proxy {
                 changed: Notify::new(),
             }),
             clients: Mutex::new(BTreeMap::new()),
-            cut_off: Mutex::new(BTreeSet::new()),
+            blocks: Mutex::new(Vec::new()),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&link).take_in());
@@ -107,12 +119,28 @@ impl Proxy {
 
     /// Cuts one client off, both ways: what it sends and is sent from now on is dropped. Others do not notice.
     pub fn cut_off(&self, client: SocketAddr) {
-        lock(&self.link.cut_off).insert(client);
+        for direction in DIRECTIONS {
+            self.block(Block {
+                client,
+                direction,
+                dropped: Arc::default(),
+            });
+        }
+    }
+
+    /// Adds a rule. It applies until [`Self::unblock`] or [`Self::heal`] removes it.
+    pub fn block(&self, block: Block) {
+        lock(&self.link.blocks).push(block);
+    }
+
+    /// Removes the rules that share the counter `dropped`.
+    pub fn unblock(&self, dropped: &Arc<AtomicU64>) {
+        lock(&self.link.blocks).retain(|block| !Arc::ptr_eq(&block.dropped, dropped));
     }
 
     /// Lifts all cuts; the other faults stay set.
     pub fn heal(&self) {
-        lock(&self.link.cut_off).clear();
+        lock(&self.link.blocks).clear();
         DIRECTIONS
             .iter()
             .for_each(|direction| self.set_cut(*direction, false));
@@ -143,8 +171,7 @@ struct Link {
     /// By [`Direction`].
     lines: [Lane; 2],
     clients: Mutex<BTreeMap<SocketAddr, Client>>,
-    /// Clients that nothing passes from or to.
-    cut_off: Mutex<BTreeSet<SocketAddr>>,
+    blocks: Mutex<Vec<Block>>,
 }
 
 /// A direction's line, and the bell for whoever delivers from it.
@@ -199,7 +226,14 @@ impl Link {
     }
 
     fn pass(&self, direction: Direction, client: SocketAddr, bytes: &[u8]) {
-        if lock(&self.cut_off).contains(&client) {
+        let mut is_blocked = false;
+        for block in lock(&self.blocks).iter() {
+            if block.client == client && block.direction == direction {
+                block.dropped.fetch_add(1, Ordering::Relaxed);
+                is_blocked = true;
+            }
+        }
+        if is_blocked {
             self.lane(direction).drop_one();
         } else {
             self.lane(direction).arrive(client, bytes);

@@ -39,6 +39,9 @@ pub(crate) const DEBUG: &str = "{debug}/";
 /// the product a second time.
 const TEST_BUILD: &[&str] = &["test", "--workspace", "--no-run", "--quiet"];
 
+/// Builds the chaos runner and the programs that it uses in place of older releases.
+const CHAOS_BUILD: &[&str] = &["build", "--release", "-p", "tollgate-jepsen", "--bins"];
+
 /// The cargo arguments that run the chaos runner with these arguments.
 macro_rules! chaos {
     ($($arg:expr),*) => {
@@ -332,6 +335,13 @@ pub(crate) const FULL: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "campaign",
+        shows: "each of fourteen kinds of fault, overlapping with others, breaks no promise (needs nginx and cc)",
+        before: CHAOS_BUILD,
+        args: chaos!["campaign", "--duration", "5m"],
+        ..CARGO
+    },
+    Step {
         name: "cost",
         shows: "a check stays within its budget of instructions (needs valgrind)",
         args: &[
@@ -420,8 +430,15 @@ const BY_HAND: &[Step] = &[
     Step {
         name: "upgrade",
         shows: "a rolling upgrade under load fails no request, and the cluster version rises only after it",
-        before: &["build", "--release", "-p", "tollgate-jepsen", "--bins"],
+        before: CHAOS_BUILD,
         args: chaos!["upgrade"],
+        ..CARGO
+    },
+    Step {
+        name: "campaign-hour",
+        shows: "an hour of overlapping faults on five nodes breaks no promise (needs the step `build`, nginx and cc)",
+        before: CHAOS_BUILD,
+        args: chaos!["campaign", "--nodes", "5", "--duration", "1h"],
         ..CARGO
     },
     Step {

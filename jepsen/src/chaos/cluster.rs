@@ -564,7 +564,7 @@ fn unexpected(what: &str, found: &Value) -> Failure {
     Failure::failed(format!("the admin API answered {found} for {what}"))
 }
 
-fn percent_encoded(text: &str) -> String {
+pub(super) fn percent_encoded(text: &str) -> String {
     let encode = |byte: u8| match byte {
         b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
             char::from(byte).to_string()

@@ -5,7 +5,11 @@
 //! decides whether the promises held. These four use no product code. [`workload`] defines the
 //! customers. The modules that drive the processes need the `chaos` feature. Start with
 //! `docs/internals/testing.md`, then read `plan.rs`.
+//!
+//! `campaign` is a second runner, for long runs in which faults of many kinds overlap.
 
+#[cfg(feature = "chaos")]
+pub mod campaign;
 #[cfg(feature = "chaos")]
 pub mod changes;
 pub mod checker;

@@ -584,7 +584,7 @@ pub fn unknown_credential(random: &mut Random) -> Arc<str> {
 }
 
 /// A credential for a customer: its text, the public id of its key, the hash of its secret.
-fn credential(customer: &str, random: &mut Random) -> (Arc<str>, String, [u8; 32]) {
+pub(super) fn credential(customer: &str, random: &mut Random) -> (Arc<str>, String, [u8; 32]) {
     let mut bytes = [0; RANDOM_BYTES];
     for chunk in bytes.chunks_mut(8) {
         let drawn = random.next().to_le_bytes();

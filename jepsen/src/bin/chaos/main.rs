@@ -9,6 +9,8 @@
     reason = "a command line prints"
 )]
 
+mod campaign;
+
 use clap::{Args, Parser, Subcommand};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -35,6 +37,8 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Inject overlapping faults of many kinds under load through nginx, and write an HTML report.
+    Campaign(campaign::Campaign),
     /// Run a seed's fault plan: kill nodes and edges, cut links, and delay or drop packets.
     Run {
         /// Minimum number of SIGKILLs in the plan.
@@ -159,6 +163,7 @@ fn main() -> ExitCode {
 
 fn decide(cli: &Cli) -> Result<bool, Failure> {
     match &cli.command {
+        Command::Campaign(campaign) => campaign.run(),
         Command::Run { kills, common } => {
             let plan = Plan::new(common.seed, *kills);
             play(

@@ -1,0 +1,126 @@
+//! Faults of one machine: its processes, its clock and its disk.
+
+use super::super::evidence::EdgeKill;
+use super::super::testbed::shim::Setting;
+use super::super::testbed::{Claim, Name, Testbed, until};
+use futures::future::try_join_all;
+use rustix::io::Errno;
+use rustix::process::Signal;
+use std::os::unix::process::ExitStatusExt;
+use std::time::Duration;
+use tokio::time::sleep;
+use tollgate::output::Failure;
+
+/// The exit codes of a node after a failed sync and after a failed write.
+const STORAGE_EXITS: [i32; 2] = [74, 75];
+
+/// Kills the processes at the same time, and confirms that the signal ended them.
+pub(super) async fn kill_all(bed: &Testbed, names: &[Name]) -> Result<(), Failure> {
+    let before_us = bed.now_us();
+    let statuses = try_join_all(names.iter().map(|name| bed.end(*name, Signal::KILL))).await?;
+    for (name, status) in names.iter().zip(statuses) {
+        if status.signal() != Some(Signal::KILL.as_raw()) {
+            return Err(bed.died(*name, status));
+        }
+        if let Name::Edge(edge) = *name {
+            let kill = EdgeKill {
+                edge,
+                before_us,
+                after_us: bed.now_us(),
+            };
+            bed.evidence.borrow_mut().edge_kills.push(kill);
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn kill(
+    bed: &Testbed,
+    claim: &Claim<'_>,
+    lasts: Duration,
+) -> Result<String, Failure> {
+    kill_all(bed, &claim.names).await?;
+    sleep(lasts).await;
+    bed.start(&claim.names).await?;
+    Ok(format!("SIGKILL ended {}", claim.words))
+}
+
+pub(super) async fn pause(
+    bed: &Testbed,
+    claim: &Claim<'_>,
+    lasts: Duration,
+) -> Result<String, Failure> {
+    let name = claim.names[0];
+    bed.with_process(name, |process| process.signal(Signal::STOP))??;
+    until("the process is paused", async || {
+        match bed.with_process(name, |process| process.is_paused()) {
+            Ok(true) => Ok(()),
+            _ => Err("it still runs".to_owned()),
+        }
+    })
+    .await?;
+    sleep(lasts).await;
+    bed.with_process(name, |process| process.signal(Signal::CONT))??;
+    Ok(format!("SIGSTOP paused {}", claim.words))
+}
+
+/// Turns on a setting of the shim for a while. Returns the number of calls that it affected.
+pub(super) async fn disturb(
+    bed: &Testbed,
+    claim: &Claim<'_>,
+    setting: Setting,
+    value: i64,
+    lasts: Duration,
+) -> Result<u64, Failure> {
+    let control = bed.control(claim.names[0])?;
+    let before = control.affected_calls()?;
+    control.set(setting, value)?;
+    sleep(lasts).await;
+    let calls = until("the fault has an effect", async || {
+        match control.affected_calls() {
+            Ok(calls) if calls > before => Ok(calls - before),
+            _ => {
+                // An edge has little use for its wall clock, but it does date its HTTP responses.
+                bed.ping(claim.names[0]).await?;
+                Err("the process has made no such call".to_owned())
+            }
+        }
+    });
+    let calls = calls.await;
+    control.set(setting, 0)?;
+    calls
+}
+
+/// Fails the writes or the syncs of a node. It must exit, and start again once the disk works.
+pub(super) async fn fail_disk(
+    bed: &Testbed,
+    claim: &Claim<'_>,
+    is_full: bool,
+    lasts: Duration,
+) -> Result<String, Failure> {
+    let (setting, error, what) = if is_full {
+        (
+            Setting::WriteError,
+            Errno::NOSPC,
+            "writes failed with ENOSPC",
+        )
+    } else {
+        (Setting::SyncError, Errno::IO, "syncs failed with EIO")
+    };
+    let name = claim.names[0];
+    let control = bed.control(name)?;
+    bed.with_process(name, |process| process.may_exit = true)?;
+    control.set(setting, error.raw_os_error().into())?;
+    let status = bed.exit_of(name).await;
+    control.set(setting, 0)?;
+    let status = status?;
+    let Some(code) = status.code().filter(|code| STORAGE_EXITS.contains(code)) else {
+        return Err(bed.died(name, status));
+    };
+    sleep(lasts).await;
+    bed.start(&[name]).await?;
+    Ok(format!(
+        "{} exited with code {code} when its {what}",
+        claim.words
+    ))
+}
