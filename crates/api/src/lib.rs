@@ -5,6 +5,7 @@
 //! in this crate become the descriptions in the document, so they are written for users.
 
 pub mod access;
+pub mod backup;
 pub mod catalog;
 pub mod cluster;
 pub mod common;

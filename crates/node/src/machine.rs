@@ -13,14 +13,14 @@ use crate::base::fatal;
 use crate::raft::batch::Batch;
 use crate::storage::{self, Change, CommandCheck, Machine, Records, RestoreError, SharedMachine};
 use serde::Serialize;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Deref, Range};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tollgate_core::admin;
 use tollgate_core::audit::AuditEntry;
 use tollgate_core::command::Command;
-use tollgate_core::ids::Incarnation;
+use tollgate_core::ids::{Incarnation, NodeId};
 use tollgate_core::ledger::billing::stored::BillingKey;
 use tollgate_core::ledger::records::{self, Record, RecordKey};
 use tollgate_core::ledger::{Alarm, Ledger};
@@ -193,6 +193,12 @@ impl LedgerMachine {
         Ok(replies)
     }
 
+    /// See [`Ledger::begin_incarnation`].
+    pub(crate) fn begin_incarnation(&mut self, members: &BTreeSet<NodeId>) {
+        self.ledger.begin_incarnation(members);
+        self.after_apply(self.ledger.index());
+    }
+
     fn after_apply(&mut self, index: u64) {
         for alarm in self.ledger.take_alarms() {
             self.alarms.note(&alarm);
@@ -357,7 +363,9 @@ fn decode_command(bytes: &[u8], supported: u32) -> Result<Command, String> {
     Ok(command)
 }
 
-fn decode_record((key, content): (Vec<u8>, Vec<u8>)) -> Result<(RecordKey, Record), RestoreError> {
+pub(crate) fn decode_record(
+    (key, content): (Vec<u8>, Vec<u8>),
+) -> Result<(RecordKey, Record), RestoreError> {
     let damaged = |error: codec::DecodeError| RestoreError::Record(error.to_string());
     let key = codec::decode::<RecordKey, RECORD_BUDGET>(&key).map_err(damaged)?;
     let record = codec::decode::<Record, RECORD_BUDGET>(&content).map_err(damaged)?;
@@ -417,6 +425,11 @@ impl SharedLedger {
         self.machine.clone()
     }
 
+    /// Locks a ledger that no store drives, in order to change it.
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, LedgerMachine> {
+        self.machine.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The alarms raised so far.
     #[must_use]
     pub fn alarms(&self) -> &Arc<AlarmCounts> {
@@ -445,7 +458,7 @@ pub(crate) mod tests {
     use tollgate_core::admin::{AdminCommand, Change, Item};
     use tollgate_core::calendar::StatedCalendar;
     use tollgate_core::command::OpenNode;
-    use tollgate_core::ids::{Boot, NodeId, Nonce};
+    use tollgate_core::ids::{Boot, Nonce};
     use tollgate_core::time::LedgerTime;
 
     fn batch(commands: &[Vec<u8>]) -> Vec<u8> {

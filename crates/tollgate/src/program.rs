@@ -123,6 +123,7 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
         Command::Node { command } => on_runtime(commands::node::run(cli.output, command)),
         Command::Explain(args) => on_runtime(commands::explain::run(cli.output, args)),
         Command::Cluster { command } => on_runtime(commands::cluster::run(cli.output, command)),
+        Command::Backup { command } => commands::backup::run(cli.output, command),
         Command::Deploy(command) => commands::deploy::run(cli.output, command),
         Command::Usage(args) => on_runtime(commands::usage::run(cli.output, args)),
         Command::Statement(args) => on_runtime(commands::statement::run(cli.output, args)),

@@ -219,3 +219,19 @@ fn every_archive_opens_completely() {
         opens_completely(archive, *cluster_version);
     }
 }
+
+#[test]
+fn a_backup_of_format_1_is_restored_to_the_same_digest() {
+    let fixture = Fixture::unpack("cluster-version-3.tar.gz");
+    fs::remove_dir_all(fixture.0.path().join("data")).unwrap();
+    let backup = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/format-1.backup");
+    let file = backup.to_str().unwrap();
+    let restore = ["backup", "restore", file, "--config", "node1.toml"];
+    let found = fixture.admin(ALL_NODES, &restore).json(Exit::Ok);
+    let expected = fs::read(backup.with_extension("backup.json")).unwrap();
+    let expected: serde_json::Map<String, Value> = serde_json::from_slice(&expected).unwrap();
+    assert!(expected.contains_key("/restored/digest"));
+    for (pointer, value) in &expected {
+        assert_eq!(found.pointer(pointer), Some(value), "{pointer}");
+    }
+}

@@ -172,6 +172,12 @@ impl Registry {
         later.map(|(id, session)| (*id, session))
     }
 
+    /// The session with the highest id that is not above `id`.
+    pub(crate) fn at_or_before(&self, id: SessionId) -> Option<(SessionId, &Session)> {
+        let (id, session) = self.sessions.range(..=id).next_back()?;
+        Some((*id, session))
+    }
+
     pub(crate) fn digest(&self) -> u128 {
         self.sessions.digest().wrapping_add(self.absent.digest())
     }

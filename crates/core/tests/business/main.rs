@@ -11,4 +11,5 @@ mod dated_reports;
 mod delivery;
 mod memory;
 mod resources;
+mod restore;
 mod statements;

@@ -225,12 +225,12 @@ impl Driver {
             now = %Identity::of(&arrival),
             "the cluster was started again from nothing, or restored from a backup. This edge \
              drops its callers, leases and reservations, and opens a new session. Usage that the \
-             previous cluster had not acknowledged will not be billed"
+             previous cluster had not acknowledged is billed only by a restored cluster"
         );
-        // Collect the last usage first, so that the journal that is set aside is complete.
+        // Collect the last usage first, so that all of it is carried over or set aside.
         self.cache.reservations.expire(Mono(u64::MAX));
         self.collect(now);
-        self.abandon_session();
+        self.leave_session(before.map(|it| it.incarnation), arrival.incarnation);
         self.forget_cluster(now);
         self.accept(now, arrival);
         self.publish(now);

@@ -10,7 +10,7 @@ use super::{Driver, Mono, Stream};
 use crate::api::status::SessionState;
 use crate::driver::journal::{JournalEntry, Kept, entries_of};
 use tollgate_core::command::OpenSessionReply;
-use tollgate_core::ids::{Boot, NodeId, Nonce, Seq, SessionId};
+use tollgate_core::ids::{Boot, Incarnation, NodeId, Nonce, Seq, SessionId};
 use tollgate_core::ledger::sessions::SESSION_RETENTION_MS;
 use tollgate_core::message::EdgeMessage;
 use tollgate_core::reporter::Reporter;
@@ -131,13 +131,42 @@ impl Driver {
         self.session.phase = Phase::Failed(reason);
     }
 
-    /// Abandons the session of a cluster that was replaced, together with its unreported usage.
-    pub(super) fn abandon_session(&mut self) {
-        let kept = self.session.kept.take();
-        let was_kept = kept.is_some_and(|kept| kept.session.is_some() || kept.checkpoint.is_some());
-        if self.abandon_reports() || was_kept {
+    /// Leaves the session of a cluster that was replaced by one of incarnation `next`.
+    ///
+    /// A later incarnation was restored from a backup, and is asked which of the session's reports
+    /// it has. Any other cluster reuses the session's id, so the unacknowledged usage is set aside.
+    pub(super) fn leave_session(&mut self, previous: Option<Incarnation>, next: Incarnation) {
+        let is_lost = matches!(self.session.phase, Phase::Opening { session: None, .. });
+        let running = self
+            .reports
+            .reporter
+            .as_ref()
+            .zip(previous)
+            .filter(|_| !is_lost);
+        let kept = (self.session.kept.take())
+            .or_else(|| running.map(|(reporter, of)| Kept::of_reporter(reporter, of)));
+        let was_open = self.abandon_reports();
+        let session = kept.as_ref().and_then(|kept| kept.session);
+        if let Some((session, _)) = session.filter(|(_, incarnation)| *incarnation < next) {
+            self.session.kept = kept;
+            return self.open_again(Some(session));
+        }
+        if was_open || session.is_some() || kept.is_some_and(|kept| kept.checkpoint.is_some()) {
             self.reports.writer.push([Step::PutAside]);
         }
+        self.open_again(None);
+    }
+
+    /// Opens a new session for the usage that a restored cluster lacks. Its backup has the reports
+    /// of the previous session up to `applied`.
+    fn carry_usage_over(&mut self, applied: Seq) {
+        let kept = self.session.kept.take();
+        self.session.kept = kept.and_then(|kept| kept.into_usage_after(applied));
+        if self.session.kept.is_none() {
+            tracing::error!(%applied, "the restored cluster knows reports that this edge does not");
+            return self.open_new_session();
+        }
+        tracing::info!(%applied, "reporting the unacknowledged usage to the restored cluster");
         self.open_again(None);
     }
 
@@ -222,6 +251,12 @@ impl Driver {
             return;
         };
         match *reply {
+            // A restored cluster answers so about a session from before the restore.
+            OpenSessionReply::Opened { session, boot: Boot(0), last_seq } => {
+                if wanted == Some(session) {
+                    self.carry_usage_over(last_seq);
+                }
+            }
             OpenSessionReply::Opened { session, boot, last_seq } => {
                 let resumed = wanted == Some(session);
                 if !resumed && last_seq > Seq(0) {

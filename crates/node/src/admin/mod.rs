@@ -13,6 +13,7 @@ mod access;
 mod accounts;
 mod apply;
 mod audit_log;
+mod backups;
 mod billing;
 mod changes;
 mod connection;
@@ -132,6 +133,7 @@ pub struct AdminState {
     pub(crate) plain_http_on_loopback: bool,
     pub(crate) recording: Arc<access::Recording>,
     pub(crate) latency: Latency,
+    pub(crate) backups: Arc<backups::Backups>,
     pub(crate) node: NodeId,
     pub(crate) ledger: SharedLedger,
     pub(crate) consensus: Arc<dyn Consensus>,

@@ -16,6 +16,9 @@ use utoipa_axum::routes;
 /// The path of the one operation that is a `POST` although it changes nothing.
 const FIND_KEY: &str = "/admin/v1/keys/find";
 
+/// The start of the paths of backups, which change nothing in the ledger either.
+const BACKUPS: &str = "/admin/v1/backups";
+
 /// The errors that any request can get.
 const ERRORS: &[(&str, &str)] = &[
     ("400", "The body, a header or a parameter is malformed."),
@@ -145,7 +148,7 @@ fn change_headers() -> Value {
 /// Adds to an operation what it shares with the others.
 fn complete(operation: &mut Value, method: &str, path: &str) {
     operation["operationId"] = operation_id(method, path).into();
-    let is_change = method != "get" && path != FIND_KEY;
+    let is_change = method != "get" && path != FIND_KEY && !path.starts_with(BACKUPS);
     let responses = &mut operation["responses"];
     if is_change && responses.get("202").is_none() {
         responses["202"] = json!({

@@ -21,6 +21,8 @@ pub(super) const BALANCES: &[Role] = &[Role::Billing, Role::Admin];
 pub(super) const CATALOG: &[Role] = &[Role::Admin];
 /// Nodes join and leave the cluster.
 pub(super) const NODES: &[Role] = &[Role::Admin];
+/// A backup holds the hashes of all keys and tokens, and the encrypted secrets.
+pub(super) const BACKUPS: &[Role] = &[Role::Admin];
 
 /// The authenticated sender of a request. For a token, the identity has the token's role and its
 /// principal as the name.

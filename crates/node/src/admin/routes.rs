@@ -31,6 +31,7 @@ pub(super) fn all() -> Routes {
         .merge(super::usage::routes())
         .merge(super::access::routes())
         .merge(super::delivery::routes())
+        .merge(super::backups::routes())
         .layer(middleware::map_response(problem::of_rejection))
 }
 

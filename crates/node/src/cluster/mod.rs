@@ -11,4 +11,5 @@ pub mod digest_check;
 pub(crate) mod drained;
 pub mod failure_detector;
 pub mod joining;
+pub(crate) mod lineage;
 pub(crate) mod versions;

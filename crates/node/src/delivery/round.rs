@@ -160,7 +160,7 @@ impl<'a> Round<'a> {
     }
 
     /// Reads the items that are to be retried, or else those after the cursor.
-    async fn read(&self) -> Result<Batch, String> {
+    async fn read(&mut self) -> Result<Batch, String> {
         let retries: Vec<u64> = {
             let ledger = self.state.ledger.read();
             let rejections = ledger.rejections_after(self.id, 0);
@@ -196,7 +196,7 @@ impl<'a> Round<'a> {
         Ok(batch)
     }
 
-    async fn read_after(&self, after: u64, limit: usize) -> Result<Batch, String> {
+    async fn read_after(&mut self, after: u64, limit: usize) -> Result<Batch, String> {
         if self.id.kind == DestinationKind::Webhook {
             let (ledger, settings) = (self.state.ledger.read(), &self.destination.settings);
             let events = ledger.events_after(after).take(limit);
@@ -208,6 +208,15 @@ impl<'a> Round<'a> {
             .await
             .map_err(|error| format!("cannot read the archive: {error}"))?;
         let (ledger, now) = (self.state.ledger.read(), clock::wall());
+        if self.destination.format == Format::Stripe {
+            for (number, record) in &records {
+                if let Some(time) =
+                    sink::in_doubt_since_restore(&ledger, self.id, (*number, record))
+                {
+                    self.progress.unconfirmed.entry(*number).or_insert(time);
+                }
+            }
+        }
         let items = records.iter().map(|(number, record)| {
             let since = self.progress.unconfirmed.get(number).copied();
             sink::item(&ledger, &self.destination, (*number, record), since, now)

@@ -7,7 +7,7 @@ use tollgate_api::usage::UsageRecord;
 use tollgate_core::account::Name;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::delivery::Destination;
-use tollgate_core::protocol::delivery::{Format, Settings};
+use tollgate_core::protocol::delivery::{DestinationId, Format, Settings};
 use tollgate_core::time::LedgerTime;
 
 /// The most CloudEvents in one request.
@@ -36,6 +36,22 @@ pub(crate) fn batch_size(destination: &Destination) -> u32 {
 pub(crate) fn customer_field(settings: &Settings) -> &str {
     let field = settings.customer_field.as_deref();
     field.unwrap_or(CUSTOMER_FIELD_DEFAULT)
+}
+
+/// The time of the backup, if this cluster was restored from one that contained the record's usage.
+/// The lost cluster may have sent the record at any time since. This ends once the record was set
+/// aside as doubtful, because it is then sent only if an administrator names it.
+pub(super) fn in_doubt_since_restore(
+    ledger: &Ledger,
+    id: &DestinationId,
+    (number, record): (u64, &UsageRecord),
+) -> Option<LedgerTime> {
+    let rejection = ledger.rejections_after(id, number.saturating_sub(1)).next();
+    if rejection.is_some_and(|(found, it)| found == number && it.item.in_doubt) {
+        return None;
+    }
+    let mut backups = ledger.restored_backups();
+    backups.find(|time| record.received_ms <= time.0)
 }
 
 /// Prepares a record. `unconfirmed_since` is the time of the first attempt whose result is unknown.

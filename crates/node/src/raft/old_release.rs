@@ -1,14 +1,15 @@
 //! Tells the operator about nodes of Tollgate 0.1.0, which cannot share a cluster with this build.
 //!
 //! Such a node speaks only `tollgate-raft/1`, so every connection with it fails in the handshake.
-//! Both sides keep dialing, and this module logs the cause once for each peer.
+//! Both sides keep dialing, and this module logs the cause once for each peer. It does the same for a
+//! node that has survived the cluster that a restore has replaced.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
 use tollgate_core::ids::NodeId;
-use tollgate_wire::quic::{AcceptError, DialError};
+use tollgate_wire::quic::{AcceptError, DialError, Lineage};
 
 /// The protocol between the nodes of Tollgate 0.1.0.
 const OLD_PROTOCOL: &str = "tollgate-raft/1";
@@ -16,8 +17,25 @@ const OLD_PROTOCOL: &str = "tollgate-raft/1";
 /// The peers that this process has reported. Like the log itself, it belongs to the process.
 static REPORTED: Mutex<BTreeSet<NodeId>> = Mutex::new(BTreeSet::new());
 
-/// Reports `node` if dialing it failed because it runs the old release.
+/// The peers whose lineage this process has reported.
+static SEPARATED: Mutex<BTreeSet<NodeId>> = Mutex::new(BTreeSet::new());
+
+/// Reports `node` if dialing it failed because it runs the old release, or because it belongs to a
+/// restored cluster that this node is not part of.
 pub(crate) fn note_dial_error(node: NodeId, error: &DialError) {
+    if let DialError::Lineage {
+        own,
+        found: Lineage::Founded { .. },
+        ..
+    } = error
+        && !matches!(own, Lineage::Restored { .. })
+        && (SEPARATED.lock().unwrap_or_else(PoisonError::into_inner)).insert(node)
+    {
+        tracing::warn!(
+            "node {node} belongs to a cluster that was restored from a backup: {error}. Only a node \
+             with an empty data directory can join it. See docs/operations/backup-and-restore.md"
+        );
+    }
     if let DialError::Version {
         address, spoken, ..
     } = error

@@ -9,6 +9,7 @@
 //! goes in reverse: edges are notified, pools are returned, leadership is transferred, and the
 //! store writes a final checkpoint.
 
+pub mod backup;
 mod founding;
 mod removal;
 mod restart;
@@ -247,6 +248,8 @@ impl Server {
             let listeners = Listeners::open(&config, &tls).await?;
             let ledger = SharedLedger::up_to_version(FIRST_INCARNATION, version);
             let store = open_store(&config, &ledger).await?;
+            let lineage = crate::storage::lineage::read(&config.data_dir)?;
+            listeners.endpoint.set_lineage(lineage);
             let fatal = Fatal::default();
             let coordinator = Arc::new(Coordinator::new(node, ledger.clone(), fatal.clone()));
             // Raft replays the committed entries as it starts, so it may stop at one here.
@@ -260,6 +263,7 @@ impl Server {
                 plain_http_on_loopback: config.admin.plain_http_on_loopback,
                 recording: Arc::default(),
                 latency: admin::Latency::default(),
+                backups: Arc::default(),
                 node,
                 ledger,
                 proposer: Proposer::new(consensus.clone()),

@@ -11,6 +11,7 @@ use crate::base::fatal::{Fatal, Stop};
 use crate::cluster::cluster_id;
 use crate::cluster::confirm::{self, Confirmation};
 use crate::cluster::joining::{self, Joining};
+use crate::cluster::lineage::Members;
 use crate::cluster::versions::Survey;
 use crate::issuer::handover::Handover;
 use crate::issuer::{self, IssuerTask};
@@ -30,7 +31,7 @@ use tollgate_core::admin::AdminReply;
 use tollgate_core::cluster_info::ClusterInfo;
 use tollgate_core::command::{Command, NamePepperReply, OpenNode, OpenNodeReply, Reply};
 use tollgate_core::ids::{Boot, Nonce};
-use tollgate_wire::quic::{CloseCode, Connection, Endpoint, Protocol};
+use tollgate_wire::quic::{CloseCode, Connection, Endpoint, Lineage, Protocol};
 use tollgate_wire::tls::{LOOK_EVERY, Tls};
 
 /// How long a connection stays open after its peer's CA is no longer trusted. The peer may already
@@ -43,6 +44,7 @@ const OPEN_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct Acceptor {
     raft: RaftNode,
+    endpoint: Endpoint,
     serving: Serving,
     tls: Tls,
     /// Turns once this node may take part in Raft.
@@ -56,6 +58,7 @@ impl Acceptor {
         let on_question = joining::on_question(state.ledger.clone(), state.store.clone(), standing);
         Self {
             raft: state.raft.clone(),
+            endpoint: state.endpoint.clone(),
             serving: state.serving.clone(),
             tls: state.tls.clone(),
             admitted,
@@ -71,12 +74,12 @@ impl Acceptor {
             tokio::select! {
                 incoming = endpoint.accept() => {
                     let Some(incoming) = incoming else { break };
-                    let acceptor = self.clone();
+                    let (acceptor, shown) = (self.clone(), incoming.lineage());
                     connections.spawn(async move {
                         match incoming.establish().await {
                             Ok(connection) => {
                                 let tls = acceptor.tls.clone();
-                                let serving = acceptor.serve(connection.clone());
+                                let serving = acceptor.serve(connection.clone(), shown);
                                 while_believed(&tls, connection, NOTICE, serving).await;
                             }
                             Err(error) if old_release::note_accept_error(&error) => {}
@@ -95,10 +98,15 @@ impl Acceptor {
         }
     }
 
-    async fn serve(self, connection: Connection) {
+    /// Serves a connection on which this node has shown the lineage `shown`.
+    async fn serve(self, connection: Connection, shown: Lineage) {
         match connection.protocol() {
             Protocol::Raft => {
                 joining::answer_only(&connection, &self.on_question, self.admitted).await;
+                if shown != self.endpoint.lineage() {
+                    let reason = "this node has joined a restored cluster";
+                    return connection.close(CloseCode::Hello, reason);
+                }
                 self.raft
                     .inbound()
                     .serve_answering(connection, Some(self.on_question))
@@ -279,6 +287,8 @@ impl Starting {
             ..
         } = &*self.state;
         let mut survey = self.state.survey();
+        let data_dir = &self.state.data_dir;
+        let (endpoint, node) = (&self.endpoint, *node);
         let begun = raft
             .raft()
             .is_initialized()
@@ -300,9 +310,23 @@ impl Starting {
                      members in the log"
                 );
             }
+            let addresses = &members;
+            let members = Members {
+                endpoint,
+                data_dir,
+                node,
+                addresses,
+            };
+            members.meet_after_restore().await?;
         } else {
-            let joining = joining::ask(&self.endpoint, *node, configured).await;
-            if joining.map_err(|error| failed(&error))? == Joining::Begin {
+            let addresses = configured;
+            let members = Members {
+                endpoint,
+                data_dir,
+                node,
+                addresses,
+            };
+            if members.join().await? == Joining::Begin {
                 // All founders are running now. With their answers in hand, this node can finish
                 // the founding even if one of them fails.
                 founding::common_version(&self.state, &mut survey, configured).await;

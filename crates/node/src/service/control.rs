@@ -317,6 +317,10 @@ async fn open_session(
     nonce: Nonce,
 ) -> Result<NodeMessage, Violation> {
     let service = &contact.service;
+    let earlier = |id| service.ledger.read().earlier_session(id, &contact.identity);
+    if let Some(reply) = session.and_then(earlier) {
+        return Ok(NodeMessage::Session(reply));
+    }
     let command = Command::OpenSession(OpenSession {
         session,
         nonce,

@@ -32,7 +32,8 @@ const BALLAST_CHUNK: usize = 1 << 20;
 pub struct Identity {
     /// Name of the cluster; no control characters.
     pub cluster: String,
-    /// Life of the cluster's data; a restore begins a new one.
+    /// The incarnation with which the cluster began. A restore leaves it as it is, because a node
+    /// that is added later could not know it. The ledger has the present one.
     pub incarnation: u64,
     /// The node's id, never used again after its data was lost.
     pub node: u64,

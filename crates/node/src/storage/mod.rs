@@ -18,11 +18,13 @@
 //! ```
 
 mod audit;
+pub(crate) mod backup;
 pub(crate) mod buckets;
 mod checkpoint;
 mod fault;
 mod flusher;
 mod folder;
+pub(crate) mod lineage;
 mod log;
 mod lookup;
 mod machine;

@@ -1,5 +1,5 @@
-//! Snapshot files. Each holds a complete state and its audit entries with checksums, so it also
-//! serves as a backup. [`super::state`] builds and installs them.
+//! Snapshot files. Each holds a complete state and its audit entries with checksums.
+//! [`super::state`] builds and installs them.
 //!
 //! A file consists of:
 //!

@@ -212,6 +212,7 @@ impl Store {
         let paths = Paths::new(&config.dir);
         folder::create_dir(&paths.root)?;
         let lock = folder::lock(&paths)?;
+        super::backup::refuse_interrupted(&paths.root)?;
         let known = folder::read_identity(&paths)?;
         if let Some((found, _)) = known
             .as_ref()

@@ -230,15 +230,27 @@ impl AdminClient {
     /// # Errors
     /// Fails with the node's error message, or with [`Exit::Unavailable`] if no node responded.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        let asked = Asked {
+        self.ask(&self.reading(path)).await
+    }
+
+    /// Sends a GET request and returns the body as it is.
+    ///
+    /// # Errors
+    /// Fails like [`Self::get`].
+    pub async fn get_bytes(&self, path: &str) -> Result<Bytes, Failure> {
+        let (_, body) = self.ask_for_bytes(&self.reading(path)).await?;
+        Ok(body)
+    }
+
+    fn reading<'a>(&self, path: &'a str) -> Asked<'a> {
+        Asked {
             method: Method::GET,
             path,
             headers: Vec::new(),
             body: Bytes::new(),
             answer_in: self.patience.read,
             change: false,
-        };
-        self.ask(&asked).await
+        }
     }
 
     /// Sends a POST request that changes nothing, such as a dry run.
@@ -323,11 +335,16 @@ impl AdminClient {
             answer_in: self.patience.change,
             change: false,
         };
-        self.ask_around(&asked, Instant::now() + self.patience.total)
-            .await
+        let until = Instant::now() + self.patience.total;
+        decode(path, self.ask_around(&asked, until).await?)
     }
 
     async fn ask<T: DeserializeOwned>(&self, asked: &Asked<'_>) -> Result<T, Failure> {
+        decode(asked.path, self.ask_for_bytes(asked).await?)
+    }
+
+    /// Returns the address that answered, and the body of its response.
+    async fn ask_for_bytes(&self, asked: &Asked<'_>) -> Result<(SocketAddr, Bytes), Failure> {
         let begun = Instant::now();
         loop {
             let answered = self.ask_around(asked, begun + self.patience.total).await;
@@ -341,11 +358,11 @@ impl AdminClient {
     }
 
     /// Tries each address until one responds.
-    async fn ask_around<T: DeserializeOwned>(
+    async fn ask_around(
         &self,
         asked: &Asked<'_>,
         until: Instant,
-    ) -> Result<T, Failure> {
+    ) -> Result<(SocketAddr, Bytes), Failure> {
         let (mut tried, mut perhaps_done, mut trouble_is_trust) = (Vec::new(), false, true);
         let mut status = None;
         for addr in &self.addrs {
@@ -359,20 +376,7 @@ impl AdminClient {
                 continue;
             }
             match self.try_at(*addr, asked, left).await {
-                Tried::Answer(bytes) => {
-                    // A response without content, such as a 204, is read as `null`.
-                    let json = if bytes.is_empty() {
-                        b"null"
-                    } else {
-                        &bytes[..]
-                    };
-                    return serde_json::from_slice(json).map_err(|e| {
-                        let path = asked.path;
-                        Failure::failed(format!(
-                            "{addr} sent an unexpected response to {path}: {e}"
-                        ))
-                    });
-                }
+                Tried::Answer(bytes) => return Ok((*addr, bytes)),
                 Tried::Refused(failure) => return Err(failure),
                 Tried::NotTrusted(why) => tried.push(format!("{addr}: {why}")),
                 Tried::NotReached(why) => {
@@ -446,6 +450,16 @@ impl AdminClient {
             Err(_) => Tried::Unknown(format!("no response within {limit:?}")),
         }
     }
+}
+
+/// Decodes the body that a node has sent. A response without content, such as a 204, is `null`.
+fn decode<T: DeserializeOwned>(
+    path: &str,
+    (addr, body): (SocketAddr, Bytes),
+) -> Result<T, Failure> {
+    let json = if body.is_empty() { b"null" } else { &body[..] };
+    serde_json::from_slice(json)
+        .map_err(|e| Failure::failed(format!("{addr} sent an unexpected response to {path}: {e}")))
 }
 
 fn not_trusted(e: &dyn Error) -> String {

@@ -189,9 +189,26 @@ pub fn verify_signed(
     anchor: Option<&Anchor>,
     signed: &[Head],
 ) -> Result<Head, Failure> {
+    verify_file(path, anchor, signed, &mut drop)
+}
+
+/// Verifies an exported file, and passes each of its entries to `each`.
+///
+/// # Errors
+/// Fails like [`verify`].
+pub fn read(path: &Path, each: &mut dyn FnMut(AuditEntry)) -> Result<(), Failure> {
+    verify_file(path, None, &[], each).map(drop)
+}
+
+fn verify_file(
+    path: &Path,
+    anchor: Option<&Anchor>,
+    signed: &[Head],
+    each: &mut dyn FnMut(AuditEntry),
+) -> Result<Head, Failure> {
     let name = path.display();
     let file = File::open(path).map_err(|e| Failure::usage(format!("{name}: {e}")))?;
-    verify_lines(BufReader::new(file), anchor, signed)
+    verify_lines(BufReader::new(file), anchor, signed, each)
         .map_err(|e| Failure::failed(format!("{name}: {e}")))
 }
 
@@ -199,6 +216,7 @@ fn verify_lines(
     mut lines: impl BufRead,
     anchor: Option<&Anchor>,
     signed: &[Head],
+    each: &mut dyn FnMut(AuditEntry),
 ) -> Result<Head, String> {
     let mut unmatched: BTreeSet<Head> = signed.iter().copied().collect();
     unmatched.remove(&FIRST);
@@ -224,6 +242,7 @@ fn verify_lines(
                 entry.seq
             ));
         }
+        each(entry);
     }
     match unmatched.first() {
         None => reaches(head, anchor),
@@ -315,7 +334,7 @@ mod tests {
             .map(|entry| serde_json::to_string(entry).unwrap())
             .collect();
         let verify = |lines: &[String], anchor: Option<&Anchor>| {
-            verify_lines((lines.join("\n") + "\n").as_bytes(), anchor, &[])
+            verify_lines((lines.join("\n") + "\n").as_bytes(), anchor, &[], &mut drop)
         };
         let head = chain(5)[4].head();
         assert_eq!(verify(&lines, None), Ok(head));

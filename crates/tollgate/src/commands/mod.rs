@@ -5,6 +5,7 @@ pub mod access;
 pub mod apply;
 pub mod audit;
 pub mod backtest;
+pub mod backup;
 pub mod certs;
 mod change;
 pub mod chaos;

@@ -1,6 +1,6 @@
 //! Errors from listening, accepting and dialing. Each names the parties involved.
 
-use super::{HANDSHAKE_DEADLINE, Protocol};
+use super::{HANDSHAKE_DEADLINE, Lineage, Protocol};
 use crate::identity::{IdentityError, PeerIdentity};
 use quinn::ConnectionError;
 use std::io;
@@ -140,5 +140,15 @@ pub enum DialError {
         retry_in: Duration,
         /// Why the last one failed.
         last: Box<DialError>,
+    },
+    /// A restore from a backup separates the two nodes.
+    #[error("the node at {address} has {found}, but this node has {own}")]
+    Lineage {
+        /// The address that was dialed.
+        address: SocketAddr,
+        /// This side's lineage.
+        own: Lineage,
+        /// The peer's lineage.
+        found: Lineage,
     },
 }

@@ -17,12 +17,14 @@ mod addresses;
 mod connection;
 mod dialer;
 mod error;
+mod lineage;
 
 pub use connection::{
     Accepted, Connection, Framed, Opening, Question, RequestError, SendHalf, StreamError,
 };
 pub use dialer::{BACKOFF_FIRST, BACKOFF_MAX, Dialer, LIVED_MIN};
 pub use error::{AcceptError, DialError, ListenError};
+pub use lineage::Lineage;
 
 use crate::frame::{Class, FrameReader, FrameWriter};
 use crate::identity::{IdentityError, PeerIdentity, Role, node_server_name};
@@ -33,7 +35,7 @@ use rustls_pki_types::CertificateDer;
 use std::fmt;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tollgate_core::ids::NodeId;
 
@@ -155,6 +157,7 @@ pub struct Endpoint {
     quinn: quinn::Endpoint,
     tls: Tls,
     protocols: Vec<Protocol>,
+    lineage: Arc<Mutex<Lineage>>,
 }
 
 impl Endpoint {
@@ -179,6 +182,7 @@ impl Endpoint {
             quinn,
             tls: tls.clone(),
             protocols: protocols.to_vec(),
+            lineage: Arc::default(),
         })
     }
 
@@ -200,7 +204,28 @@ impl Endpoint {
             quinn,
             tls: tls.clone(),
             protocols: Vec::new(),
+            lineage: Arc::default(),
         })
+    }
+
+    /// The lineage that this endpoint shows to other nodes, and requires of those that it dials.
+    #[must_use]
+    pub fn lineage(&self) -> Lineage {
+        *self.lineage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the lineage for all new connections.
+    pub fn set_lineage(&self, lineage: Lineage) {
+        *self.lineage.lock().unwrap_or_else(PoisonError::into_inner) = lineage;
+    }
+
+    /// Returns a handle on the same socket that dials nodes of another lineage.
+    #[must_use]
+    pub fn with_lineage(&self, lineage: Lineage) -> Self {
+        Self {
+            lineage: Arc::new(Mutex::new(lineage)),
+            ..self.clone()
+        }
     }
 
     /// Where it listens: the real port where 0 was asked for.
@@ -226,6 +251,7 @@ impl Endpoint {
                 return Some(Incoming {
                     quinn: incoming,
                     protocols: self.protocols.clone(),
+                    lineage: self.lineage(),
                 });
             }
         }
@@ -253,19 +279,29 @@ impl Endpoint {
             let welcome = connection.accept_uni().await?;
             // Its arrival is the message; the frame says that it is no accident.
             let mut reader = FrameReader::new(welcome, Class::Control);
-            let intact = matches!(reader.next().await, Ok(Some([])));
-            Ok((connection, intact))
+            let frame = reader.next().await.ok().flatten();
+            Ok((connection, frame.and_then(Lineage::from_bytes)))
         };
-        let (connection, intact) = tokio::time::timeout(HANDSHAKE_DEADLINE, welcomed)
+        let (connection, lineage) = tokio::time::timeout(HANDSHAKE_DEADLINE, welcomed)
             .await
             .map_err(|_| DialError::Deadline { address })?
             .map_err(|error| self.explain(error, address, expected, protocol))?;
         let peer = peer_of(&connection).map_err(|error| local(error.to_string()))?;
-        if !intact || alpn_of(&connection).as_deref() != Some(protocol.alpn().as_bytes()) {
+        let is_agreed = alpn_of(&connection).as_deref() == Some(protocol.alpn().as_bytes());
+        let Some(found) = lineage.filter(|_| is_agreed) else {
             connection.close(CloseCode::Protocol.into(), b"no welcome");
             return Err(local(
                 "the peer's welcome frame does not match this protocol".to_owned(),
             ));
+        };
+        let own = self.lineage();
+        if protocol == Protocol::Raft && !own.is_compatible(found) {
+            connection.close(CloseCode::Hello.into(), b"another lineage");
+            return Err(DialError::Lineage {
+                address,
+                own,
+                found,
+            });
         }
         Ok(Connection::new(connection, peer, protocol))
     }
@@ -356,9 +392,16 @@ fn words(reason: &[u8]) -> String {
 pub struct Incoming {
     quinn: quinn::Incoming,
     protocols: Vec<Protocol>,
+    lineage: Lineage,
 }
 
 impl Incoming {
+    /// The lineage that the peer is shown if it is a node.
+    #[must_use]
+    pub fn lineage(&self) -> Lineage {
+        self.lineage
+    }
+
     /// The peer's address; not yet proved.
     #[must_use]
     pub fn remote_address(&self) -> SocketAddr {
@@ -413,7 +456,11 @@ impl Incoming {
         }
         let welcome = connection.open_uni().await.map_err(handshake)?;
         let mut writer = FrameWriter::new(SendHalf::new(welcome), Class::Control);
-        let sent = writer.push(b"").is_ok() && writer.flush().await.is_ok();
+        let shown = match protocol {
+            Protocol::Raft => self.lineage.to_bytes(),
+            Protocol::Edge => Vec::new(),
+        };
+        let sent = writer.push(&shown).is_ok() && writer.flush().await.is_ok();
         if !sent || !writer.into_inner().finish() {
             let source = connection
                 .close_reason()

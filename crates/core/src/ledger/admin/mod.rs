@@ -16,6 +16,7 @@ mod billing;
 mod credits;
 mod destinations;
 mod import;
+mod incarnation;
 mod keys;
 mod seats;
 mod trial;

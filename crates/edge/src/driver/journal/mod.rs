@@ -8,6 +8,7 @@
 
 mod files;
 mod kept;
+mod restored;
 pub(super) mod writer;
 
 pub use kept::Kept;

@@ -3,6 +3,7 @@
 //! Clap prints the doc comments of commands and options as `--help`, so they are written for users.
 
 mod access;
+mod backup;
 mod billing;
 mod catalog;
 mod chaos;
@@ -19,6 +20,7 @@ mod statement;
 mod traffic;
 
 pub use access::{AccessReview, Approval, Decide, NewToken, Policy, ReviewFormat, Token};
+pub use backup::{Backup, BackupFile};
 pub use billing::{Credit, Events};
 pub use catalog::{Apply, Export, Import, Key, KeyImport, Keys};
 pub use chaos::Chaos;
@@ -159,6 +161,12 @@ pub enum Command {
         /// The subcommand to run.
         #[command(subcommand)]
         command: Cluster,
+    },
+    /// Save a backup of the cluster, inspect one, or restore a node from one.
+    Backup {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: Backup,
     },
     /// The commands that prepare a deployment.
     #[command(flatten)]

@@ -1,0 +1,194 @@
+//! States what lies between a backup and the loss of its cluster, as far as that can be known.
+
+use super::failure;
+use crate::cli::audit_file;
+use crate::cli::output::{Failure, number};
+use serde::Serialize;
+use std::path::Path;
+use tollgate_core::audit::{Action, AuditEntry, Head};
+use tollgate_core::time::LedgerTime;
+use tollgate_node::machine::SharedLedger;
+use tollgate_node::server::backup::{Verified, read_newer};
+
+/// The most changes that are listed, apart from revocations, which are all listed.
+const OTHER_CHANGES_MAX: usize = 100;
+
+/// What a restore of a backup loses.
+#[derive(Serialize)]
+pub(super) struct Loss {
+    since_ms: u64,
+    /// The units that were leased and not settled at the time of the backup.
+    outstanding_units: u64,
+    /// This is `None` if there was nothing to compare the backup with.
+    compared: Option<Comparison>,
+}
+
+#[derive(Default, Serialize)]
+struct Comparison {
+    source: String,
+    /// The last moment of which the source knows.
+    until_ms: u64,
+    /// The units that were settled since. An audit export does not tell.
+    units: Option<u64>,
+    accounts: Option<u64>,
+    /// The number of audit entries since the backup.
+    changes: u64,
+    /// The keys and tokens that were revoked or got a new secret.
+    revoked: Vec<LostChange>,
+    other_changes: Vec<LostChange>,
+    #[serde(skip)]
+    contains_backup: bool,
+}
+
+#[derive(Serialize)]
+struct LostChange {
+    seq: u64,
+    time_ms: u64,
+    principal: String,
+    action: Action,
+    resource: String,
+}
+
+impl Loss {
+    pub(super) fn find(
+        backup: &Verified,
+        ledger: &SharedLedger,
+        newer: Option<&Path>,
+    ) -> Result<Self, Failure> {
+        let outstanding_units = {
+            let ledger = ledger.read();
+            let out = ledger.accounts().map(|(_, row)| row.out);
+            out.fold(0, u64::saturating_add)
+        };
+        let compared = newer.map(|path| Comparison::read(path, backup, ledger));
+        Ok(Self {
+            since_ms: backup.meta.time.0,
+            outstanding_units,
+            compared: compared.transpose()?,
+        })
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut lines = vec![format!(
+            "A restore loses what the cluster recorded after {}:",
+            LedgerTime(self.since_ms)
+        )];
+        let usage =
+            "* Usage that was settled since then is on no statement, and may be admitted again.";
+        lines.push(
+            match self
+                .compared
+                .as_ref()
+                .and_then(|it| it.units.zip(it.accounts))
+            {
+                Some((units, accounts)) => format!(
+                    "{usage}\n  Units: {}, in quota accounts: {}.",
+                    number(units),
+                    number(accounts)
+                ),
+                None => format!("{usage}\n  The backup cannot tell how much that is."),
+            },
+        );
+        match &self.compared {
+            Some(compared) => compared.describe(&mut lines),
+            None => lines.push(
+                "* Keys and tokens that were revoked since then work again, and newer ones do not \
+                 exist.\n  The backup cannot tell which they are. To list them, pass --compare with \
+                 a newer audit\n  export or the data directory of a surviving node."
+                    .to_owned(),
+            ),
+        }
+        if self.outstanding_units > 0 {
+            lines.push(format!(
+                "* Units that were leased at that time ({}) stay outstanding, as after a crash.\n  \
+                 `tollgate write-off --lost` frees those that no edge reports.",
+                number(self.outstanding_units)
+            ));
+        }
+        lines.join("\n")
+    }
+}
+
+impl Comparison {
+    fn read(path: &Path, backup: &Verified, ledger: &SharedLedger) -> Result<Self, Failure> {
+        let head = backup.meta.audit_head;
+        let mut found = Self {
+            source: path.display().to_string(),
+            contains_backup: head == audit_file::FIRST,
+            ..Self::default()
+        };
+        let mut note = |entry: AuditEntry| found.note(head, &entry);
+        match read_newer(path, ledger, &mut note).map_err(failure)? {
+            Some(newer) => {
+                found.until_ms = newer.time.0;
+                (found.units, found.accounts) = (Some(newer.units), Some(newer.accounts));
+            }
+            None => audit_file::read(path, &mut note)?,
+        }
+        if !found.contains_backup {
+            return Err(Failure::usage(format!(
+                "--compare: {} does not contain the backup's last audit entry {}, so it is older \
+                 than the backup or belongs to another history",
+                found.source,
+                audit_file::anchor_of(head)
+            )));
+        }
+        Ok(found)
+    }
+
+    fn note(&mut self, backup: Head, entry: &AuditEntry) {
+        self.contains_backup |= entry.head() == backup;
+        self.until_ms = entry.time.0;
+        if entry.seq <= backup.0 {
+            return;
+        }
+        self.changes += 1;
+        let change = LostChange {
+            seq: entry.seq,
+            time_ms: entry.time.0,
+            principal: entry.principal.to_string(),
+            action: entry.action,
+            resource: entry.resource.to_string(),
+        };
+        if matches!(entry.action, Action::Revoke | Action::Rotate) {
+            self.revoked.push(change);
+        } else if self.other_changes.len() < OTHER_CHANGES_MAX {
+            self.other_changes.push(change);
+        }
+    }
+
+    fn describe(&self, lines: &mut Vec<String>) {
+        let others = self.changes - self.revoked.len() as u64;
+        lines.push(format!(
+            "* Keys and tokens that were revoked or rotated since then: {}. Their old secrets work \
+             again.",
+            self.revoked.len()
+        ));
+        lines.extend(self.revoked.iter().map(LostChange::text));
+        lines.push(format!(
+            "* Other changes that are undone: {}.",
+            number(others)
+        ));
+        lines.extend(self.other_changes.iter().map(LostChange::text));
+        if others > self.other_changes.len() as u64 {
+            lines.push(format!(
+                "    Only the first {OTHER_CHANGES_MAX} are listed."
+            ));
+        }
+        lines.push(format!(
+            "* {} ends at {}. What happened later is not known.",
+            self.source,
+            LedgerTime(self.until_ms)
+        ));
+    }
+}
+
+impl LostChange {
+    fn text(&self) -> String {
+        let (time, action) = (LedgerTime(self.time_ms), self.action.as_str());
+        format!(
+            "    {time}  {action} {} by {}",
+            self.resource, self.principal
+        )
+    }
+}

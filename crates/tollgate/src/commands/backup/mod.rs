@@ -1,0 +1,237 @@
+//! `tollgate backup`: saves, inspects and restores backups.
+
+mod loss;
+mod save;
+
+use crate::cli::args::{Backup, BackupFile};
+use crate::cli::audit_file::anchor_of;
+use crate::cli::output::{Failure, Format, Progress, number, show};
+use loss::Loss;
+use serde::Serialize;
+use std::path::Path;
+use tollgate_core::hex;
+use tollgate_core::ledger::Ledger;
+use tollgate_core::time::LedgerTime;
+use tollgate_node::machine::SharedLedger;
+use tollgate_node::server::backup::{self, BackupError, Verified};
+
+/// What every subcommand prints about a backup file.
+#[derive(Serialize)]
+struct Summary {
+    file: String,
+    bytes: u64,
+    sha256: String,
+    cluster: String,
+    incarnation: u64,
+    cluster_version: u32,
+    node: u64,
+    confirmed: bool,
+    index: u64,
+    time_ms: u64,
+    digest: String,
+    audit_entries: u64,
+    audit_head: String,
+}
+
+/// What the ledger of a backup holds.
+#[derive(Serialize)]
+struct Contents {
+    pepper_id: Option<u32>,
+    customers: u64,
+    licenses: u64,
+    keys: u64,
+    accounts: u64,
+    archive_entries: u64,
+}
+
+/// The output of `inspect` and `restore`.
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    summary: Summary,
+    #[serde(flatten)]
+    contents: Contents,
+    loss: Loss,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restored: Option<Restored>,
+}
+
+#[derive(Serialize)]
+struct Restored {
+    node: u64,
+    data_dir: String,
+    incarnation: u64,
+    digest: String,
+    members: Vec<u64>,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Fails if the backup cannot be saved, is damaged, or does not fit the node's configuration.
+pub fn run(format: Format, command: &Backup) -> Result<(), Failure> {
+    match command {
+        Backup::Save {
+            file,
+            data_dir,
+            admin,
+        } => save::run(format, file, data_dir.as_deref(), admin),
+        Backup::Inspect(args) => {
+            let (_, _, report) = inspect(format, args)?;
+            show(format, &report, Report::text)
+        }
+        Backup::Restore { backup, config } => restore(format, backup, config),
+    }
+}
+
+fn inspect(format: Format, args: &BackupFile) -> Result<(Verified, SharedLedger, Report), Failure> {
+    let file = &args.file;
+    let verified = step(format, "verifying", file, |it| backup::verify(file, it))?;
+    let ledger = step(format, "loading", file, |it| verified.load(it))?;
+    let contents = Contents::of(&ledger.read());
+    let report = Report {
+        summary: Summary::of(file, &verified),
+        contents,
+        loss: Loss::find(&verified, &ledger, args.compare.as_deref())?,
+        restored: None,
+    };
+    Ok((verified, ledger, report))
+}
+
+fn restore(format: Format, args: &BackupFile, config: &Path) -> Result<(), Failure> {
+    let config = super::server::load(config)?;
+    let (verified, ledger, mut report) = inspect(format, args)?;
+    let restored = step(format, "restoring", &args.file, |progress| {
+        verified.restore(ledger, &config, progress)
+    })?;
+    report.restored = Some(Restored {
+        node: config.node,
+        data_dir: config.data_dir.display().to_string(),
+        incarnation: restored.incarnation.0,
+        digest: format!("{:032x}", restored.digest),
+        members: config.members.iter().map(|member| member.node).collect(),
+    });
+    show(format, &report, Report::text)
+}
+
+/// Runs one pass over a file, and shows its progress in bytes.
+fn step<T>(
+    format: Format,
+    what: &str,
+    file: &Path,
+    work: impl FnOnce(&dyn Fn(u64)) -> Result<T, BackupError>,
+) -> Result<T, Failure> {
+    let total = size_of(file);
+    let progress = Progress::new(format, what, (total > 0).then_some(total));
+    let result = work(&|bytes| progress.advance(bytes));
+    progress.finish();
+    result.map_err(failure)
+}
+
+fn size_of(file: &Path) -> u64 {
+    file.metadata().map_or(0, |metadata| metadata.len())
+}
+
+fn failure(error: BackupError) -> Failure {
+    match error {
+        BackupError::Refused(message) => Failure::usage(message),
+        error => Failure::failed(error),
+    }
+}
+
+impl Summary {
+    fn of(file: &Path, backup: &Verified) -> Self {
+        let meta = &backup.meta;
+        Self {
+            file: file.display().to_string(),
+            bytes: size_of(file),
+            sha256: hex::encode(&backup.sha256),
+            cluster: backup.cluster.clone(),
+            incarnation: meta.incarnation.0,
+            cluster_version: meta.cluster_version,
+            node: backup.node,
+            confirmed: backup.confirmed,
+            index: meta.index,
+            time_ms: meta.time.0,
+            digest: format!("{:032x}", backup.digest),
+            audit_entries: meta.audit_head.0,
+            audit_head: anchor_of(meta.audit_head),
+        }
+    }
+
+    fn text(&self) -> String {
+        let confirmed = if self.confirmed {
+            "confirmed as current by a majority"
+        } else {
+            "not confirmed by a majority, so it may lack the newest changes"
+        };
+        [
+            format!(
+                "backup     {}, {} bytes, intact",
+                self.file,
+                number(self.bytes)
+            ),
+            format!("sha256     {}", self.sha256),
+            format!(
+                "cluster    {}, incarnation {}, cluster version {}",
+                self.cluster, self.incarnation, self.cluster_version
+            ),
+            format!(
+                "time       {}, at log index {}",
+                LedgerTime(self.time_ms),
+                self.index
+            ),
+            format!("source     node {}, {confirmed}", self.node),
+            format!("audit log  ends with {}", self.audit_head),
+        ]
+        .join("\n")
+    }
+}
+
+impl Contents {
+    fn of(ledger: &Ledger) -> Self {
+        let catalog = ledger.catalog();
+        let archive_end = ledger.archive_newest().saturating_add(1);
+        Self {
+            pepper_id: ledger.pepper().map(|id| id.0),
+            customers: catalog.customers().count() as u64,
+            licenses: catalog.licenses().count() as u64,
+            keys: catalog.keys().count() as u64,
+            accounts: ledger.sizes().accounts as u64,
+            archive_entries: archive_end.saturating_sub(ledger.archive_oldest()),
+        }
+    }
+}
+
+impl Report {
+    fn text(&self) -> String {
+        let contents = &self.contents;
+        let mut lines = vec![
+            self.summary.text(),
+            format!(
+                "contents   customers: {}, licenses: {}, keys: {}, accounts: {}, archive entries: {}",
+                number(contents.customers),
+                number(contents.licenses),
+                number(contents.keys),
+                number(contents.accounts),
+                number(contents.archive_entries)
+            ),
+        ];
+        let pepper = contents.pepper_id;
+        lines.extend(pepper.map(|id| format!("pepper     id {id}, which is not in the backup")));
+        lines.push(format!("\n{}", self.loss.text()));
+        if let Some(restored) = &self.restored {
+            let members: Vec<String> = restored.members.iter().map(u64::to_string).collect();
+            lines.push(format!(
+                "\nRestored node {} into {}, as incarnation {} with the digest {}.\n\
+                 Every member ({}) must be restored and show this digest. Then start all of them.",
+                restored.node,
+                restored.data_dir,
+                restored.incarnation,
+                restored.digest,
+                members.join(", ")
+            ));
+        }
+        lines.join("\n")
+    }
+}
