@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::{Range, RangeBounds};
-use tollgate_core::account::{Environment, Name};
+use tollgate_core::account::{Environment, Name, Per};
 use tollgate_core::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::calendar::StatedCalendar;
-use tollgate_core::catalog::{PepperId, SecretMac};
+use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
 use tollgate_core::command::{Command, Entry, Reply};
 use tollgate_core::ids::Incarnation;
 use tollgate_core::ledger::Ledger;
@@ -84,7 +84,13 @@ fn a_customer_with_a_license_and_a_key_takes_little_memory() {
     let mut ledger = Ledger::new(Incarnation(1));
     let plan = Item::Plan {
         id: name("pro"),
-        limits: Vec::new(),
+        limits: vec![Limit {
+            name: name("calls"),
+            meter: name("requests"),
+            per: Per::Customer,
+            allowance: Allowance::balance(1000),
+            on_unavailable: OnUnavailable::Deny,
+        }],
     };
     apply(&mut ledger, vec![plan]);
     for first in (0..CUSTOMERS).step_by(200) {
