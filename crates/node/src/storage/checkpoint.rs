@@ -39,10 +39,10 @@ const REMOVE_SLICE: usize = 1000;
 
 /// The pause after a checkpoint, as a multiple of the time it took. Under load the same records
 /// change constantly, and writing them every time would use more CPU than the commands do.
-const PAUSE_FACTOR: u32 = 15;
+const PAUSE_FACTOR: u32 = 60;
 
 /// The longest pause between two checkpoints. It bounds how much of the log a restart replays.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(20);
 
 /// Key of the checkpoint record.
 pub(crate) const KEY_CHECKPOINT: &[u8] = b"c";
@@ -442,7 +442,7 @@ mod tests {
             ms(0),
             "an idle store keeps its interval"
         );
-        assert_eq!(pause_after(ms(100)), ms(1500));
+        assert_eq!(pause_after(ms(100)), ms(6000));
         assert_eq!(pause_after(ms(60_000)), PAUSE_MAX);
         assert_eq!(pause_after(Duration::MAX), PAUSE_MAX);
     }
