@@ -169,6 +169,7 @@ impl PrincipalCache {
             let pinned = pins.subject.insert(self.principals.pin(hash));
             principal = pinned.get().ok_or(MissKind::Subject(hash))?;
         }
+        self.touched.mark(hash);
         // The prepared window may have ended too, if the machine was suspended.
         let time = self.ledger_time(now);
         while time >= principal.ends_at {

@@ -104,6 +104,15 @@ impl Counts {
         Look(std::array::from_fn(|at| self.stripes[at].is_quiet()))
     }
 
+    /// A number that changes whenever a check begins or ends.
+    pub(crate) fn activity(&self) -> u64 {
+        let counters = self.stripes.iter();
+        let counters = counters.flat_map(|stripe| stripe.left.iter().chain([&stripe.entered]));
+        // ORDERING: Acquire, paired with the Release in `add_one`, so a counted check's usage is seen.
+        let counts = counters.map(|count| count.load(Ordering::Acquire));
+        counts.fold(0, u64::wrapping_add)
+    }
+
     pub(crate) fn totals(&self) -> CheckCounts {
         CheckCounts(std::array::from_fn(|reason| {
             let of = |stripe: &Stripe| stripe.left[reason].load(Ordering::Relaxed);

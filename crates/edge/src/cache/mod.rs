@@ -14,6 +14,7 @@ mod refusals;
 pub(crate) mod reservations;
 pub(crate) mod seats;
 pub(crate) mod source_limiter;
+pub(crate) mod touched;
 mod writes;
 
 pub(crate) use authorize::Found;
@@ -156,6 +157,7 @@ pub(crate) struct PrincipalCache {
     pub(crate) sources: SourceLimiter,
     pub(crate) reservations: Reservations,
     pub(crate) counts: Counts,
+    pub(crate) touched: touched::Touched,
     /// True from the first session until the edge stops.
     open: AtomicBool,
     /// When a node last confirmed the cache, in ms of the edge's clock, or 0 if none has.
@@ -189,6 +191,7 @@ impl PrincipalCache {
             shadow_counts: ShadowCounts::default(),
             seats: SeatCache::new(),
             counts: Counts::new(),
+            touched: touched::Touched::default(),
             open: AtomicBool::new(false),
             fresh_at: AtomicU64::new(0),
             max_stale_ms: max_stale_ms.saturating_sub(clock::LATE_MS),

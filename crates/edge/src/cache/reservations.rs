@@ -8,7 +8,7 @@ use crate::principal::{Caller, Charge, Permits, Reserved, Unleased};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tollgate_core::account::{AccountId, Environment, Name};
 use tollgate_core::command::UsageLine;
@@ -364,12 +364,18 @@ pub(crate) struct Sums {
     usage: BTreeMap<(Environment, Name, Name, Name), Units>,
     /// Units of accounts that were used without a lease.
     pub(crate) unleased: BTreeMap<AccountId, Units>,
+    /// The callers of these sums, by address. Their cells have changed without a lookup.
+    pub(crate) callers: BTreeMap<usize, Arc<Caller>>,
 }
 
 impl Extra {
     /// Meters `charge`, and notes the part of it that no lease covered.
-    pub(crate) fn add(&self, caller: &Caller, charge: &Charge, unleased: Unleased) {
+    pub(crate) fn add(&self, caller: &Arc<Caller>, charge: &Charge, unleased: Unleased) {
         let mut sums = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let address = Arc::as_ptr(caller).addr();
+        sums.callers
+            .entry(address)
+            .or_insert_with(|| caller.clone());
         for (index, cost) in charge.costs() {
             let meter = &caller.plan.tariff.meters()[index];
             let (license, key) = (caller.license.clone(), caller.key.clone());
@@ -409,7 +415,6 @@ mod tests {
     use super::*;
     use crate::principal::testing::{OWN, info, priced, principal};
     use crate::principal::{Parts, Policy, Priced, Principal};
-    use std::sync::Arc;
     use tollgate_core::lessee::Cell;
 
     fn hold(principal: &Arc<Principal>, units: Units) -> Reserved {

@@ -49,6 +49,8 @@ struct IssuersWord {
     is_shown: AtomicBool,
     /// Units that came into the cell and were not withdrawn.
     received: AtomicU64,
+    /// The usage that the driver has passed to the reporter.
+    reported: AtomicU64,
     /// The plan's quota and overage cap, by which the lessee bounds what the cell holds.
     included: AtomicU64,
     overage_cap: AtomicU64,
@@ -75,6 +77,7 @@ impl EdgeCell {
             reserved_elsewhere: AtomicU64::new(0),
             is_shown: AtomicBool::new(false),
             received: AtomicU64::new(0),
+            reported: AtomicU64::new(0),
             included: AtomicU64::new(0),
             overage_cap: AtomicU64::new(0),
         });
@@ -89,6 +92,21 @@ impl EdgeCell {
     pub(crate) fn set_size(&self, included: Units, overage_cap: Units) {
         self.word.included.store(included, Ordering::Relaxed);
         self.word.overage_cap.store(overage_cap, Ordering::Relaxed);
+    }
+
+    /// The usage that has been passed to the reporter.
+    pub(crate) fn reported(&self) -> Units {
+        self.word.reported.load(Ordering::Relaxed)
+    }
+
+    /// Returns the usage since the last call, which the driver must pass to the reporter.
+    pub(crate) fn take_unreported(&self) -> Units {
+        // `used` contains only requests that all their limits admitted.
+        let (used, reported) = (self.quota().used(), self.reported());
+        if used > reported {
+            self.word.reported.store(used, Ordering::Relaxed);
+        }
+        used.saturating_sub(reported)
     }
 
     pub(crate) fn ends_at(&self) -> LedgerTime {

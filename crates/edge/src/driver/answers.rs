@@ -48,6 +48,13 @@ impl Driver {
     }
 
     fn handle_message(&mut self, now: Mono, from: (NodeId, Boot), message: NodeMessage) {
+        let is_routine = matches!(
+            message,
+            NodeMessage::Keepalive { .. } | NodeMessage::Standing(_) | NodeMessage::Estimates(_)
+        );
+        if !is_routine {
+            self.passes.note_change(now);
+        }
         match message {
             // The link has handled the first `Hello`.
             NodeMessage::Hello(_) => {}

@@ -1,13 +1,15 @@
 //! Keeps the estimates of what is left of each limit current, for `remaining` and for peeks.
 //!
-//! The edge asks an account's issuer with a check that waits for a rate or a permit, before a peek,
-//! and once a second while the estimate is shown to callers. It also asks once a second while it
-//! uses a limit in a way that the issuer cannot see, because each question tells the issuer what the
-//! other edges need to know.
+//! The edge asks an account's issuer with a check that waits for a rate or a permit, and before a
+//! peek. Once a second it asks about the limits of its busy callers, and about those of which it holds
+//! something that the issuer cannot see, because each question tells the issuer what the other edges
+//! need to know. The other limits whose estimate was shown take turns.
 
 use super::nodes::Stream;
 use super::wait::{DriverReply, Wake, reply};
 use super::{Driver, Mono};
+use crate::cache::touched::Group;
+use crate::cells::share::ShareCell;
 use crate::principal::Caller;
 use std::collections::{BTreeMap, BTreeSet};
 use tollgate_core::account::AccountId;
@@ -19,10 +21,12 @@ use tollgate_core::protocol::estimates::{
 use tollgate_core::tagged::Tagged;
 use tollgate_core::version::EDGE_PROTOCOL_2;
 
-/// The most accounts that are refreshed in one second. If more are due, they take turns.
+/// The most accounts of busy callers that are refreshed in one second.
 const REFRESHED_MAX: usize = 2048;
+/// How many accounts have their turn in one second.
+const TURNS_MAX: usize = 512;
 /// The most accounts that wait to be asked about. Further ones are left to the regular refresh.
-const WANTED_MAX: usize = 2 * REFRESHED_MAX;
+const WANTED_MAX: usize = 3 * REFRESHED_MAX;
 /// The most peeks that wait for estimates. Further ones use what the edge knows.
 const WAITING_MAX: usize = 4096;
 /// How often the edge asks about permits for which a request is waiting.
@@ -37,8 +41,13 @@ pub(super) struct EstimateQuestions {
     /// The other peeks, each with the node that was asked and the number of the last message to it.
     waiting: Vec<(NodeId, u64, Wake)>,
     last_number: u64,
-    /// How many regular refreshes there have been, and the time of the last.
-    rounds: usize,
+    /// The accounts that are refreshed in turns, and how many of them have had their turn.
+    shown: Vec<AccountId>,
+    refreshed: usize,
+    /// True if the cells may have changed since `shown` was collected.
+    is_outdated: bool,
+    /// The groups of principals that checks touched since the last refresh, and in the second before.
+    touched: [BTreeSet<Group>; 2],
     refreshed_at: Mono,
     permits_asked_at: Mono,
 }
@@ -48,6 +57,25 @@ impl EstimateQuestions {
     pub(super) fn want(&mut self, account: &AccountId) {
         if self.wanted.len() < WANTED_MAX {
             self.wanted.insert(account.clone());
+        }
+    }
+
+    pub(super) fn note_touched(&mut self, groups: &BTreeSet<Group>) {
+        self.touched[0].extend(groups);
+    }
+
+    pub(super) fn note_full_pass(&mut self) {
+        self.is_outdated = true;
+    }
+
+    /// Asks about the permits whose use has changed. Requests at other edges may be waiting for them.
+    pub(super) fn observe_permits<'a>(
+        &mut self,
+        cells: impl Iterator<Item = (&'a AccountId, &'a ShareCell)>,
+    ) {
+        let changed = cells.filter(|(_, cell)| cell.take_permits_changed());
+        for (account, _) in changed.take(REFRESHED_MAX / 4) {
+            self.want(account);
         }
     }
 }
@@ -73,38 +101,91 @@ impl Driver {
         }
     }
 
-    /// Finds the accounts that are due. Call this with each pass over the cells.
-    pub(super) fn observe_estimates(&mut self, now: Mono) {
-        let (questions, sharer) = (&mut self.estimates, &self.rates.sharer);
+    /// Asks about the accounts that are due. This continues at an edge without checks, because its
+    /// callers may be using their limits at other edges.
+    pub(super) fn ask_for_estimates(&mut self, now: Mono) {
+        let questions = &mut self.estimates;
         questions.waiting.retain(|(.., wake)| !wake.is_closed());
         questions.unsent.retain(|(_, wake)| !wake.is_closed());
-        // Requests at other edges may be waiting for permits, so changes to those are told sooner.
-        let changed = sharer
-            .cells()
-            .filter(|(_, cell)| cell.take_permits_changed());
-        for (account, _) in changed.take(REFRESHED_MAX / 4) {
-            questions.want(account);
-        }
         if now.since_ms(questions.refreshed_at) < ESTIMATE_INTERVAL_MS {
             return;
         }
-        (questions.refreshed_at, questions.rounds) = (now, questions.rounds.wrapping_add(1));
-        let quotas = self.lessee.cells();
-        let quotas = quotas.filter(|(_, cell)| cell.is_shown() || cell.reserved() > 0);
-        let shares = sharer.cells();
-        let shares = shares.filter(|(_, cell)| cell.is_shown() || cell.is_in_use());
-        let due: Vec<_> = (quotas.map(|(account, _)| account))
-            .chain(shares.map(|(account, _)| account))
-            .collect();
-        let turns = due.len().div_ceil(REFRESHED_MAX).max(1);
-        for account in due
-            .chunks(REFRESHED_MAX)
-            .nth(questions.rounds % turns)
-            .into_iter()
-            .flatten()
-        {
-            questions.want(account);
+        questions.refreshed_at = now;
+        let due = [self.next_turn(), self.held_accounts(), self.busy_accounts()];
+        for account in due.iter().flatten() {
+            self.estimates.want(account);
         }
+    }
+
+    /// True if the estimate of an account is shown, or the issuer must be told about its cell.
+    fn is_refreshed(&self, account: &AccountId) -> bool {
+        match self.lessee.cell(account) {
+            Some(cell) => cell.is_shown(),
+            None => (self.rates.sharer.cell(account))
+                .is_some_and(|cell| cell.is_shown() || cell.is_in_use()),
+        }
+    }
+
+    /// The accounts whose turn it is.
+    fn next_turn(&mut self) -> Vec<AccountId> {
+        let questions = &mut self.estimates;
+        if questions.refreshed >= questions.shown.len() {
+            questions.refreshed = 0;
+            if std::mem::take(&mut questions.is_outdated) {
+                let quotas = self.lessee.cells();
+                let quotas = quotas.filter(|(_, cell)| cell.is_shown() || cell.reserved() > 0);
+                let shares = self.rates.sharer.cells();
+                let shares = shares.filter(|(_, cell)| cell.is_shown() || cell.is_in_use());
+                questions.shown = (quotas.map(|(account, _)| account.clone()))
+                    .chain(shares.map(|(account, _)| account.clone()))
+                    .collect();
+            }
+        }
+        let turn = questions.shown.iter().skip(questions.refreshed);
+        let turn: Vec<_> = turn.take(TURNS_MAX).cloned().collect();
+        questions.refreshed += turn.len();
+        turn
+    }
+
+    /// The accounts of which running requests hold units or permits, unless every account has its turn
+    /// each second anyway.
+    fn held_accounts(&self) -> Vec<AccountId> {
+        let found;
+        let active = match self.passes.active() {
+            Some(active) => active,
+            None if self.estimates.shown.len() <= TURNS_MAX => return Vec::new(),
+            None if self.cache.reservations.count() == 0 && self.rates.is_still() => {
+                return Vec::new();
+            }
+            None => {
+                found = self.find_active();
+                &found
+            }
+        };
+        let quotas = active.quotas.iter().filter(|account| {
+            let cell = self.lessee.cell(account);
+            cell.is_some_and(|cell| cell.reserved() > 0)
+        });
+        let permits = active.shares.iter().filter(|account| {
+            let cell = self.rates.sharer.cell(account);
+            cell.is_some_and(|cell| cell.is_of_permits() && cell.is_in_use())
+        });
+        quotas.chain(permits).take(REFRESHED_MAX).cloned().collect()
+    }
+
+    /// The accounts of the callers that have called in each of the last two seconds.
+    fn busy_accounts(&mut self) -> Vec<AccountId> {
+        let touched = &mut self.estimates.touched;
+        let busy: Vec<Group> = touched[0].intersection(&touched[1]).copied().collect();
+        *touched = [BTreeSet::new(), std::mem::take(&mut touched[0])];
+        let callers = busy
+            .iter()
+            .flat_map(|group| self.registry.callers_of(*group));
+        let accounts = callers
+            .flat_map(|caller| &caller.accounts)
+            .map(|account| &account.id);
+        let refreshed = accounts.filter(|account| self.is_refreshed(account));
+        refreshed.take(REFRESHED_MAX).cloned().collect()
     }
 
     /// Sends the questions. Call this before the sharer's output is sent, so that a check that waits
@@ -209,7 +290,7 @@ impl Driver {
             return;
         };
         // The cell counts all its usage, so what it has passed to the reporter is added back.
-        let total = remaining.saturating_add(self.reports.reported(account));
+        let total = remaining.saturating_add(cell.reported());
         let after = |seq| Some(total.saturating_sub(reporter.leased_after(account, seq)?));
         let lowest = total.saturating_sub(reporter.unsettled(account));
         let highest = after(reporter.last_seq()).unwrap_or(total);

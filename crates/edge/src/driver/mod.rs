@@ -8,7 +8,8 @@
 //! * Callers: `guesses`, `resolve`, `registry`, `subjects`, `idle` and `windows`. Routes: `routes`.
 //! * Seats: `seats` and `seat_questions`.
 //! * Units: `wait` and `rates`. What is left of them: `estimates`.
-//! * Usage: `session`, `schedule`, `reports`, `journal` and `closing`. Monitoring: `check_totals`.
+//! * Usage: `session`, `schedule`, `pass`, `reports`, `journal` and `closing`.
+//! * Monitoring: `check_totals`.
 
 mod answers;
 mod check_totals;
@@ -22,6 +23,7 @@ pub(crate) mod journal;
 pub(crate) mod link;
 mod members;
 mod nodes;
+mod pass;
 mod rates;
 mod registry;
 mod repayments;
@@ -61,6 +63,7 @@ use freshness::Freshness;
 use guesses::HeldLookups;
 use idle::IdleCache;
 use nodes::{Nodes, Stream};
+use pass::Passes;
 use rates::Rates;
 use registry::Registry;
 use reports::{Reports, ms};
@@ -200,6 +203,7 @@ pub(crate) struct Driver {
     traffic: TrafficCounts,
     told_checks: ToldChecks,
     schedule: FlushSchedule,
+    passes: Passes,
     kept_alive_at: Mono,
     wanted_at: Mono,
     closing: Option<Closing>,
@@ -256,6 +260,7 @@ impl Driver {
             traffic: TrafficCounts::default(),
             told_checks: ToldChecks::default(),
             schedule: FlushSchedule::new(journal_interval_ms),
+            passes: Passes::default(),
             kept_alive_at: Mono(0),
             wanted_at: Mono(0),
             closing: None,
@@ -347,6 +352,7 @@ impl Driver {
     }
 
     fn handle_ask(&mut self, now: Mono, ask: DriverRequest) {
+        self.passes.note_change(now);
         match ask {
             DriverRequest::Close { deadline, done } => self.begin_closing(now, deadline, done),
             _ if self.closing.is_some() => {}
@@ -506,19 +512,20 @@ impl Driver {
         if self.schedule.is_due(now) {
             let expired = self.cache.reservations.expire(now);
             if expired > 0 {
+                self.passes.note_change(now);
                 tracing::warn!(
                     expired,
                     "reservations were not settled in time and count in full"
                 );
             }
-            self.collect(now);
-            self.lessee.observe(now);
-            self.rates.observe(now);
-            self.observe_estimates(now);
-
+            let was_full = self.pass_over_cells(now);
+            self.ask_for_estimates(now);
             self.forget_idle(now);
             self.deactivate_idle(now);
-            self.let_go(now);
+            match was_full {
+                true => self.let_go(now),
+                false => self.cache.sweep(),
+            }
             self.update_links(now);
             self.tell_checks(now);
             self.publish(now);

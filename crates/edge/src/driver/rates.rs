@@ -37,6 +37,8 @@ pub(super) struct Rates {
     /// The credit that pays for a part of a waiting check, and when it was set aside.
     credited: BTreeMap<AskNo, (ShareCell, Units, Mono)>,
     pub(super) repayments: Repayments,
+    /// True if the last pass found a rate with a debt.
+    has_debts: bool,
 }
 
 impl Default for Rates {
@@ -48,6 +50,7 @@ impl Default for Rates {
             asked: BTreeMap::new(),
             credited: BTreeMap::new(),
             repayments: Repayments::default(),
+            has_debts: false,
         }
     }
 }
@@ -171,6 +174,20 @@ impl Rates {
         self.sharer.is_waiting()
     }
 
+    /// True if [`Rates::observe`] has nothing to do until a check or a message comes.
+    pub(super) fn is_still(&self) -> bool {
+        self.sharer.is_still() && !self.has_debts
+    }
+
+    /// The accounts that need a look even if no check uses them.
+    pub(super) fn active(&self) -> impl Iterator<Item = &AccountId> {
+        let cells = self.sharer.cells().take_while(|_| self.has_debts);
+        let debtors = cells.filter(|(_, cell)| cell.debt() > 0);
+        self.sharer
+            .active()
+            .chain(debtors.map(|(account, _)| account))
+    }
+
     pub(super) fn observe(&mut self, now: Mono) {
         self.sharer.observe(now);
         let mut debtors = Vec::new();
@@ -179,6 +196,7 @@ impl Rates {
             debtors.extend(owes.then(|| account.clone()));
             !owes && cell.is_unshared()
         });
+        self.has_debts = !debtors.is_empty();
         for account in debtors {
             self.repay(now, &account, Vec::new());
         }

@@ -11,10 +11,12 @@
 
 use super::windows::Prepared;
 use crate::cache::counts::{Counts, Quiet};
+use crate::cache::touched::Group;
 use crate::principal::credential::{Hash, Presented};
 use crate::principal::{Caller, MeterCell};
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 use std::sync::Arc;
 use tollgate_core::account::Name;
 use tollgate_core::command::UsageLine;
@@ -91,12 +93,40 @@ pub(super) struct Registry {
     /// The principals, by when their windows next need work.
     agenda: BTreeSet<(LedgerTime, Hash)>,
     retired: Vec<Retired>,
+    /// See [`Registry::changes`].
+    changes: u64,
+    /// The callers that were added, replaced or removed since [`Registry::take_changed`].
+    changed: Vec<(Hash, Arc<Caller>)>,
 }
 
 impl Registry {
     /// The number of resolved credentials.
     pub(super) fn len(&self) -> usize {
         self.turns.len()
+    }
+
+    /// A number that changes whenever a principal is added, replaced or removed.
+    pub(super) fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// The callers that were added, replaced or removed since the last call. Checks may have used
+    /// their cells under another principal.
+    pub(super) fn take_changed(&mut self) -> Vec<(Hash, Arc<Caller>)> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// The number of principals.
+    pub(super) fn principals(&self) -> usize {
+        self.records.len()
+    }
+
+    /// The callers of one group, with those of their prepared windows.
+    pub(super) fn callers_of(&self, group: Group) -> impl Iterator<Item = &Caller> {
+        self.records.range(group.hashes()).flat_map(|(_, record)| {
+            let next = record.next.as_ref().map(|next| &*next.caller);
+            next.into_iter().chain([&*record.caller])
+        })
     }
 
     /// Every known caller.
@@ -143,6 +173,7 @@ impl Registry {
         meters: Vec<MeterCell>,
     ) {
         let before = self.take_out(hash);
+        self.changed.push((hash, caller.clone()));
         let (turn, turn_at) = match &before {
             Some(before) => (before.turn, before.turn_at),
             None => (self.next_turn(hash, &origin), now),
@@ -257,10 +288,13 @@ impl Registry {
     }
 
     fn take_out(&mut self, hash: Hash) -> Option<Record> {
+        self.changes = self.changes.wrapping_add(1);
         let mut record = self.records.remove(&hash)?;
+        self.changed.push((hash, record.caller.clone()));
         self.agenda.remove(&(record.due, hash));
         if let Some(next) = record.next.take() {
             // The next window may have begun, so checks may have counted there.
+            self.changed.push((hash, next.caller.clone()));
             let meters = next.parts.meters.into_iter();
             let metered = |cell| Metered { cell, reported: 0 };
             self.retire(next.caller, meters.map(metered).collect());
@@ -367,7 +401,18 @@ impl Registry {
     }
 
     /// Passes the usage since the last call to `add`.
-    pub(super) fn collect(&mut self, now: Mono, counts: &Counts, mut add: impl FnMut(&UsageLine)) {
+    pub(super) fn collect(&mut self, now: Mono, counts: &Counts, add: impl FnMut(&UsageLine)) {
+        self.collect_of([Hash::LEAST..], now, counts, add);
+    }
+
+    /// Works like [`Self::collect`], for the retired principals and those in some ranges of hashes.
+    pub(super) fn collect_of(
+        &mut self,
+        ranges: impl IntoIterator<Item = impl RangeBounds<Hash>>,
+        now: Mono,
+        counts: &Counts,
+        mut add: impl FnMut(&UsageLine),
+    ) {
         if !self.retired.is_empty() {
             // Test for running checks first, so that the values read afterwards are final.
             let look = counts.look();
@@ -382,9 +427,11 @@ impl Registry {
                 self.retired = Vec::new();
             }
         }
-        for record in self.records.values_mut() {
-            if grown(&record.caller, &mut record.meters, &mut add) {
-                record.used_at = now;
+        for hashes in ranges {
+            for (_, record) in self.records.range_mut(hashes) {
+                if grown(&record.caller, &mut record.meters, &mut add) {
+                    record.used_at = now;
+                }
             }
         }
     }

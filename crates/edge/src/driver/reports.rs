@@ -5,10 +5,13 @@
 
 use super::journal::writer::{Step, Ticket, Writer};
 use super::nodes::Stream;
+use super::pass::Active;
 use super::{Driver, Mono};
+use crate::cache::reservations::Sums;
+use crate::cache::touched::Group;
 use crate::cells::quota::EdgeCell;
 use crate::driver::journal::{Journal, JournalError, entries_of};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tollgate_core::account::AccountId;
 use tollgate_core::command::ReportReply;
@@ -18,6 +21,7 @@ use tollgate_core::message::{EdgeMessage, SessionAnswer};
 use tollgate_core::protocol::report_date::ReportDate;
 use tollgate_core::reporter::{Event, JournalRecord, Reporter};
 use tollgate_core::tagged::Tagged;
+use tollgate_core::time::LedgerTime;
 use tollgate_core::version::{CLUSTER_VERSION_3, EDGE_PROTOCOL_3};
 
 /// The pause before reports go to another node after one could not serve them.
@@ -28,8 +32,6 @@ pub(super) struct Reports {
     /// `None` until the first session is open.
     pub(super) reporter: Option<Reporter>,
     pub(super) writer: Writer,
-    /// Units of each account handed to the reporter.
-    reported: BTreeMap<AccountId, Units>,
     /// The node that reports go to, as long as it answers.
     node: Option<NodeId>,
     /// The last node that failed to answer.
@@ -53,7 +55,6 @@ impl Reports {
         Self {
             reporter: None,
             writer: Writer::new(journal),
-            reported: BTreeMap::new(),
             node: None,
             avoid: None,
             not_before: Mono(0),
@@ -73,13 +74,8 @@ impl Reports {
     /// The usage of an account that the ledger may not have settled yet.
     pub(super) fn unsettled(&self, account: &AccountId, cell: Option<&EdgeCell>) -> Units {
         let under_way = self.reporter.as_ref().map_or(0, |r| r.unsettled(account));
-        let since = cell.map_or(0, |cell| cell.used().saturating_sub(self.reported(account)));
+        let since = cell.map_or(0, |cell| cell.used().saturating_sub(cell.reported()));
         since.saturating_add(under_way)
-    }
-
-    /// The usage of an account's cell that has been passed to the reporter.
-    pub(super) fn reported(&self, account: &AccountId) -> Units {
-        self.reported.get(account).copied().unwrap_or_default()
     }
 
     pub(super) fn is_settled(&self) -> bool {
@@ -148,14 +144,23 @@ pub(super) fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Passes on the usage that no cell counts. `happened` is its date.
+fn add_extra(reporter: &mut Reporter, (now, happened): (Mono, Option<LedgerTime>), extra: &Sums) {
+    for line in extra.usage() {
+        reporter.add_usage_at(now, &line, happened);
+    }
+    for (account, units) in &extra.unleased {
+        reporter.add_spent(now, account, 0, *units);
+    }
+}
+
 impl Driver {
     /// Passes the usage since the last call to the reporter.
     ///
     /// Usage gets a date only from cluster version 3 on. Until then, the journal stays readable by
     /// the previous release.
     pub(super) fn collect(&mut self, now: Mono) {
-        let is_dated = self.cluster.version >= CLUSTER_VERSION_3;
-        let happened = self.ledger_clock.estimate(now).filter(|_| is_dated);
+        let happened = self.date_of_usage(now);
         let Some(reporter) = &mut self.reports.reporter else {
             return;
         };
@@ -166,24 +171,46 @@ impl Driver {
         for (account, cell) in self.lessee.cells() {
             self.reports.accounts += 1;
             self.reports.held = self.reports.held.saturating_add(cell.free());
-            // `used` contains only requests that all their limits admitted.
-            let used = cell.used();
-            let reported = match self.reports.reported.get_mut(account) {
-                Some(reported) => reported,
-                None if used == 0 => continue,
-                None => self.reports.reported.entry(account.clone()).or_default(),
-            };
-            let units = used.saturating_sub(*reported);
-            *reported = used;
+            reporter.add_spent(now, account, cell.take_unreported(), 0);
+        }
+        add_extra(
+            reporter,
+            (now, happened),
+            &self.cache.reservations.extra.take(),
+        );
+    }
+
+    /// Works like [`Self::collect`], but visits only some groups of principals and the active accounts.
+    pub(super) fn collect_active(
+        &mut self,
+        now: Mono,
+        groups: &BTreeSet<Group>,
+        active: &mut Active,
+    ) {
+        let happened = self.date_of_usage(now);
+        let Some(reporter) = &mut self.reports.reporter else {
+            return;
+        };
+        let ranges = groups.iter().map(|group| group.hashes());
+        self.registry
+            .collect_of(ranges, now, &self.cache.counts, |line| {
+                reporter.add_usage_at(now, line, happened);
+            });
+        let extra = self.cache.reservations.extra.take();
+        add_extra(reporter, (now, happened), &extra);
+        extra.callers.values().for_each(|caller| active.add(caller));
+        for account in &active.quotas {
+            let units = self
+                .lessee
+                .cell(account)
+                .map_or(0, EdgeCell::take_unreported);
             reporter.add_spent(now, account, units, 0);
         }
-        let extra = self.cache.reservations.extra.take();
-        for line in extra.usage() {
-            reporter.add_usage_at(now, &line, happened);
-        }
-        for (account, units) in &extra.unleased {
-            reporter.add_spent(now, account, 0, *units);
-        }
+    }
+
+    fn date_of_usage(&self, now: Mono) -> Option<LedgerTime> {
+        let is_dated = self.cluster.version >= CLUSTER_VERSION_3;
+        self.ledger_clock.estimate(now).filter(|_| is_dated)
     }
 
     /// Closes the accounts that no principal and no running check refers to. This bounds the open
@@ -195,26 +222,20 @@ impl Driver {
         let Self {
             ledger_clock,
             lessee,
-            reports,
             waiters,
             ..
         } = self;
-        let reported = &mut reports.reported;
         let time = ledger_clock.read(now);
-        let dropped = lessee.let_go(|account, cell| {
+        lessee.let_go(|account, cell| {
             // The order matters. Usage is read only after no check can add to it.
             let unused = cell.is_unshared() && !waiters.has(account);
-            let is_reported = reported.get(account).copied().unwrap_or_default() == cell.used();
+            let is_reported = cell.reported() == cell.used();
             match (unused && is_reported, time >= cell.ends_at()) {
                 (false, _) => Fate::Kept,
                 (true, false) => Fate::LetGo,
                 (true, true) => Fate::Lapsed,
             }
         });
-        if dropped > 0 {
-            // A new cell for the same account counts from zero.
-            reported.retain(|account, _| lessee.cell(account).is_some());
-        }
     }
 
     /// Journals usage while a session is being opened, because held units are still being spent.
@@ -289,7 +310,6 @@ impl Driver {
     pub(super) fn abandon_reports(&mut self) -> bool {
         drop(self.cache.reservations.extra.take());
         let reports = &mut self.reports;
-        reports.reported.clear();
         (reports.accounts, reports.held) = (0, 0);
         (reports.checkpoint_due, reports.writing, reports.safe_until) = (None, None, None);
         let Some(mut reporter) = reports.reporter.take() else {

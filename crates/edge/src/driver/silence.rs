@@ -52,7 +52,7 @@ impl Driver {
             Some((rounds, since)) => (rounds + 1, *since),
             None => (1, self.kept_alive_at),
         };
-        let issuers = Slot::all().filter_map(|slot| self.issuer(slot));
+        let issuers = self.lessee.issuers();
         self.silence.rounds = issuers.map(|node| (node, next(node))).collect();
         self.tell_silence();
     }

@@ -90,10 +90,38 @@ struct State {
     released: Released,
     surplus: Released,
     looked_for_surplus_at: Mono,
+    /// The last inputs for which no slot had to be assigned, and for which none had to be released.
+    assigned: Option<Placement>,
+    balanced: Option<(Placement, bool)>,
     /// A node that is to have no slots, and since when.
     retiring: Option<(NodeId, Mono)>,
     /// What was last logged about the clocks: which nodes deviate, and whether no majority agrees.
     clocks_told: (BTreeSet<NodeId>, bool),
+}
+
+/// What the placement of slots depends on. The slots need no new look while this stays the same.
+#[derive(Clone, PartialEq, Eq)]
+struct Placement {
+    routes_index: u64,
+    /// Each live node with the boot that it was heard under, its latest boot, and its drained flag.
+    nodes: Vec<(NodeId, Boot, Option<Boot>, bool)>,
+}
+
+impl Placement {
+    fn of(ledger: &Ledger, live: &BTreeMap<NodeId, Boot>) -> Self {
+        let node = |(node, boot): (&NodeId, &Boot)| {
+            (
+                *node,
+                *boot,
+                ledger.node_boot(*node),
+                ledger.is_drained(*node),
+            )
+        };
+        Self {
+            routes_index: ledger.routes_index(),
+            nodes: live.iter().map(node).collect(),
+        }
+    }
 }
 
 impl Coordinator {
@@ -115,6 +143,8 @@ impl Coordinator {
             released: Released::new(),
             surplus: Released::new(),
             looked_for_surplus_at: Mono::default(),
+            assigned: None,
+            balanced: None,
             retiring: None,
             clocks_told: Default::default(),
         };
@@ -265,8 +295,12 @@ impl Coordinator {
             return due;
         }
         if let Some(live) = live {
-            let assigns = placement::plan(&ledger, &live, &state.released);
-            due.extend(assigns.into_iter().map(Command::Assign));
+            let inputs = Some(Placement::of(&ledger, &live));
+            if state.assigned != inputs || state.released.values().any(|slots| !slots.is_empty()) {
+                let assigns = placement::plan(&ledger, &live, &state.released);
+                state.assigned = inputs.filter(|_| assigns.is_empty());
+                due.extend(assigns.into_iter().map(Command::Assign));
+            }
             look_for_surplus(now, &mut state, &live, &ledger);
         }
         let since_tick = now.since_ms(state.ticked_at);
@@ -395,7 +429,11 @@ fn look_for_surplus(now: Mono, state: &mut State, live: &BTreeMap<NodeId, Boot>,
     state.looked_for_surplus_at = now;
     let all = state.voters.iter().all(|node| live.contains_key(node));
     let steady = state.detector.as_ref().is_some_and(|p| p.is_steady(now));
-    state.surplus = placement::surplus(ledger, live, all && steady);
+    let inputs = Some((Placement::of(ledger, live), all && steady));
+    if state.balanced != inputs || !state.surplus.is_empty() {
+        state.surplus = placement::surplus(ledger, live, all && steady);
+        state.balanced = inputs.filter(|_| state.surplus.is_empty());
+    }
 }
 
 /// Whether a node is the issuer of a slot.

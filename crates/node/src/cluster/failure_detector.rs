@@ -123,8 +123,8 @@ impl FailureDetector {
         if !all_heard && leading_ms < FIRST_WORD_MS {
             return None;
         }
-        let without_owner = Slot::all().any(|slot| ledger.route(slot).owner.is_none());
-        if without_owner && !all_heard && leading_ms < FIRST_OWNERS_WAIT_MS {
+        let without_owner = || Slot::all().any(|slot| ledger.route(slot).owner.is_none());
+        if !all_heard && leading_ms < FIRST_OWNERS_WAIT_MS && without_owner() {
             return None;
         }
         self.follow_silence(now, voters);

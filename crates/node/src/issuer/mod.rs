@@ -55,11 +55,6 @@ const HAND_OVER_ATTEMPTS: usize = 3;
 pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
 /// Ticks between two sums over all pools, which are for metrics only.
 const POOLED_EVERY: u32 = 40;
-/// How far the clock is advanced at shutdown so that every pool counts as idle. It is less than the
-/// time after which rows are dropped.
-const DRAIN_AHEAD_MS: u64 = 60_000;
-/// The maximum number of rounds over the accounts at shutdown. Each round covers a few hundred.
-const DRAIN_ROUNDS_MAX: usize = 8192;
 /// How long a stop waits for the ledger to take the pools back.
 pub const DRAIN_DEADLINE: Duration = Duration::from_secs(1);
 
@@ -241,6 +236,7 @@ impl IssuerTask {
         let mut tick = tokio::time::interval(TICK_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut ticks = 0_u32;
+        let mut summed_at = None;
         let mut taken = Vec::with_capacity(TAKEN_AT_ONCE);
         let mut given_up = self.handover.standing();
         loop {
@@ -262,9 +258,7 @@ impl IssuerTask {
                     self.divide(&ledger, Divider::handle_timeout);
                     ticks = ticks.wrapping_add(1);
                     if ticks.is_multiple_of(POOLED_EVERY) {
-                        self.counts.pooled.store(self.issuer.pooled(), Ordering::Relaxed);
-                        let divided = self.divider.accounts() as u64;
-                        self.counts.divided.store(divided, Ordering::Relaxed);
+                        self.sum_up(&ledger, &mut summed_at);
                     }
                 }
                 () = until(self.divider.next_due()) => {
@@ -284,6 +278,19 @@ impl IssuerTask {
         drop(tokio::time::timeout(DRAIN_DEADLINE, self.drain(inputs)).await);
         let ledger = self.ledger.read();
         self.divider.into_hand_over(clock::mono(), &ledger)
+    }
+
+    /// Updates the gauges. Pools change only with a log entry or a lease request, so they are not
+    /// added up again while `summed_at` still names the latest of both.
+    fn sum_up(&self, ledger: &Ledger, summed_at: &mut Option<[u64; 3]>) {
+        let counts = &self.counts;
+        let requests = [&counts.leases, &counts.resolves].map(|n| n.load(Ordering::Relaxed));
+        let state = [ledger.index(), requests[0], requests[1]];
+        if summed_at.replace(state) != Some(state) {
+            counts.pooled.store(self.issuer.pooled(), Ordering::Relaxed);
+        }
+        let divided = self.divider.accounts() as u64;
+        counts.divided.store(divided, Ordering::Relaxed);
     }
 
     /// Goes on with giving slots up: all of them where the node leaves.
@@ -312,13 +319,12 @@ impl IssuerTask {
     /// Returns all pools to the ledger. Units not returned by the deadline stay outstanding, so
     /// they are stranded but never issued twice.
     async fn drain(&mut self, mut inputs: mpsc::Receiver<Input>) {
-        for _ in 0..DRAIN_ROUNDS_MAX {
-            if self.issuer.pooled() == 0 {
-                break;
-            }
-            let ahead = clock::mono().plus_ms(DRAIN_AHEAD_MS);
-            self.issuer.handle_timeout(ahead, &self.ledger.read());
-            self.forward();
+        self.issuer
+            .release(clock::mono(), &self.ledger.read(), Slot::all());
+        while let Some(output) = self.issuer.poll() {
+            // A position without a permit would be dropped, and nothing repeats it any more.
+            drop(self.permits.acquire().await);
+            self.carry_out(output);
         }
         while let Some(command) = self.divider.poll_command() {
             // No other task takes a permit meanwhile.
@@ -507,20 +513,7 @@ impl IssuerTask {
     /// Carries out what the issuer wants.
     fn forward(&mut self) {
         while let Some(output) = self.issuer.poll() {
-            match output {
-                Output::Answer(answer) => {
-                    self.send(
-                        answer.boot,
-                        |outlet| &outlet.lease,
-                        NodeMessage::Lease(answer),
-                    );
-                }
-                Output::Recall { to, recall } => {
-                    self.send(to, |outlet| &outlet.control, NodeMessage::Recall(recall));
-                }
-                Output::Propose(position) => self.propose(Command::Position(position)),
-                Output::Tick => self.propose(Command::Tick),
-            }
+            self.carry_out(output);
         }
         while let Some(command) = self.issuer.poll_command() {
             self.propose(command);
@@ -579,6 +572,23 @@ impl IssuerTask {
         self.counts.inherited.store(inherited, Ordering::Relaxed);
         self.counts.served.store(served, Ordering::Relaxed);
         self.counts.refused.store(refused, Ordering::Relaxed);
+    }
+
+    fn carry_out(&self, output: Output) {
+        match output {
+            Output::Answer(answer) => {
+                self.send(
+                    answer.boot,
+                    |outlet| &outlet.lease,
+                    NodeMessage::Lease(answer),
+                );
+            }
+            Output::Recall { to, recall } => {
+                self.send(to, |outlet| &outlet.control, NodeMessage::Recall(recall));
+            }
+            Output::Propose(position) => self.propose(Command::Position(position)),
+            Output::Tick => self.propose(Command::Tick),
+        }
     }
 
     fn send_shares(&mut self) {

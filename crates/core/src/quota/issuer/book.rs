@@ -11,7 +11,7 @@
 //! boot may surrender only what it was granted. This bounds the harm that an edge can do by
 //! overstating the units it carries.
 
-use crate::base::ids::{Boot, LeaseNo, Revision, Units};
+use crate::base::ids::{Boot, LeaseNo, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::planted::planted;
@@ -65,8 +65,6 @@ pub(super) struct Book {
     closed: BTreeMap<Boot, Closed>,
     /// When units last moved; an idle pool is returned.
     pub(super) moved_at: Mono,
-    /// The revision of the catalog at which the account was last seen to have a limit.
-    pub(super) limited_at: Option<Revision>,
 }
 
 /// What was granted to one edge boot under one `lease_no`.
@@ -542,10 +540,9 @@ impl Book {
             || self.waiting().next().is_some()
     }
 
-    /// Whether nothing is to be done for it until an edge speaks, a boot is fenced or its window is
-    /// over.
+    /// True if no edge leases from it, and it waits for nothing.
     pub(super) fn is_unused(&self) -> bool {
-        self.rows.is_empty() && self.available == 0 && !self.is_busy()
+        self.rows.is_empty() && !self.is_busy()
     }
 
     /// Boots that never speak again repeat nothing. What they were granted may be carried by the

@@ -16,9 +16,12 @@ pub(super) type ByAccount = BTreeMap<AccountId, Book>;
 #[derive(Default)]
 pub(super) struct Books {
     in_use: ByAccount,
-    /// Idle books, which have no rows and no pool. A book becomes active again before it is
-    /// changed.
+    /// Idle books, which have no rows, and at most a reserve in their pool. A book becomes active
+    /// again before it is changed.
     at_rest: ByAccount,
+    /// How many idle books have a reserve, and the sum of those reserves.
+    reserves: usize,
+    reserved: Units,
 }
 
 impl Books {
@@ -28,6 +31,17 @@ impl Books {
 
     pub(super) fn at_rest(&self) -> &ByAccount {
         &self.at_rest
+    }
+
+    /// The number of idle books that have a reserve.
+    pub(super) fn reserves(&self) -> usize {
+        self.reserves
+    }
+
+    /// The units in all pools.
+    pub(super) fn pooled(&self) -> Units {
+        let pools = self.in_use.values().map(|book| book.available);
+        pools.fold(self.reserved, Units::saturating_add)
     }
 
     pub(super) fn get(&self, account: &AccountId) -> Option<&Book> {
@@ -50,19 +64,31 @@ impl Books {
 
     fn wake(&mut self, account: &AccountId) {
         if !self.at_rest.is_empty() && !self.in_use.contains_key(account) {
-            self.in_use.extend(self.at_rest.remove_entry(account));
+            let woken = self.take_from_rest(account);
+            self.in_use.extend(woken);
         }
+    }
+
+    fn take_from_rest(&mut self, account: &AccountId) -> Option<(AccountId, Book)> {
+        let (account, book) = self.at_rest.remove_entry(account)?;
+        self.reserves = self.reserves.saturating_sub((book.available > 0).into());
+        self.reserved = self.reserved.saturating_sub(book.available);
+        Some((account, book))
     }
 
     /// For a book that [is unused](Book::is_unused).
     pub(super) fn lay_to_rest(&mut self, account: &AccountId) {
         debug_assert!(self.get(account).is_some_and(Book::is_unused));
-        self.at_rest.extend(self.in_use.remove_entry(account));
+        if let Some((account, book)) = self.in_use.remove_entry(account) {
+            self.reserves = self.reserves.saturating_add((book.available > 0).into());
+            self.reserved = self.reserved.saturating_add(book.available);
+            self.at_rest.insert(account, book);
+        }
     }
 
     pub(super) fn remove(&mut self, account: &AccountId) {
         self.in_use.remove(account);
-        self.at_rest.remove(account);
+        self.take_from_rest(account);
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &AccountId> {
@@ -72,6 +98,7 @@ impl Books {
     /// Planted faults only.
     pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Book> {
         self.in_use.append(&mut self.at_rest);
+        (self.reserves, self.reserved) = (0, 0);
         self.in_use.values_mut()
     }
 }

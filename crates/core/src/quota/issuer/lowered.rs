@@ -74,6 +74,10 @@ impl Issuer {
         let mut found = self.lowered.changed.next(ledger, SCANNED_MAX);
         found.extend(self.lowered.scan.next(ledger, SCANNED_MAX));
         for account in found {
+            if self.pool(&account) > 0 {
+                // The limit may be gone, or allow only a smaller reserve.
+                self.care(now, ledger, &account);
+            }
             if self.surplus(ledger, &account) == 0 {
                 continue;
             }

@@ -7,17 +7,21 @@
 //! Safety does not depend on clocks. An issuer that has not yet learned that it lost a slot can
 //! lease only the units that it acquired, and the ledger still counts all of them in `out`. Time
 //! only schedules retries, recalls and returns. `book.rs` maintains invariant I2, and `serve.rs`
-//! decides what to do next for an account. `lowered.rs` takes units back after a limit was lowered,
-//! and `losses.rs` finds those that a crash has lost.
+//! decides what to do next for an account. `care.rs` cleans up after accounts that are no longer used,
+//! `reserve.rs` says how much stays in their pools, and `prefetch.rs` fills those ahead of time.
+//! `lowered.rs` takes units back after a limit was lowered, and `losses.rs` finds those that a crash has lost.
 
 mod book;
 mod books;
+mod care;
 mod deposed;
 mod holdings;
 mod losses;
 mod lowered;
 mod news;
+mod prefetch;
 mod release;
+mod reserve;
 mod rounds;
 mod scan;
 mod serve;
@@ -42,6 +46,7 @@ use deposed::Deposed;
 use losses::LossCounter;
 use lowered::Lowered;
 use news::News;
+use prefetch::Prefetch;
 use rounds::Rounds;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -142,10 +147,13 @@ pub struct Issuer {
     /// When ledger time was last asked for.
     tick_asked_at: Option<Mono>,
     rounds: Rounds,
+    prefetch: Prefetch,
     lowered: Lowered,
     losses: LossCounter,
     /// The slot whose numbers of edges are looked at next.
     numbers_from: Option<Slot>,
+    /// [`Ledger::boots_fenced`] when the last look through those numbers began.
+    numbers_fenced: u64,
     counts: Counts,
 }
 
@@ -174,9 +182,11 @@ impl Issuer {
             deposed: BTreeMap::new(),
             tick_asked_at: None,
             rounds: Rounds::default(),
+            prefetch: Prefetch::default(),
             lowered: Lowered::default(),
             losses: LossCounter::default(),
             numbers_from: None,
+            numbers_fenced: 0,
             counts: Counts::default(),
         }
     }
@@ -190,13 +200,8 @@ impl Issuer {
     /// Units in the pools of this boot, over all accounts.
     #[must_use]
     pub fn pooled(&self) -> Units {
-        let books = self
-            .slots
-            .values()
-            .flat_map(|slot| slot.accounts.in_use().values());
-        books
-            .map(|book| book.available)
-            .fold(0, Units::saturating_add)
+        let pools = self.slots.values().map(|slot| slot.accounts.pooled());
+        pools.fold(0, Units::saturating_add)
     }
 
     /// Units in this boot's pool of one account.
@@ -243,6 +248,7 @@ impl Issuer {
     pub fn handle_disconnected(&mut self, boot: Boot) {
         self.connected.remove(&boot);
         self.outdated.remove(&boot);
+        self.rounds.note_disconnected(self.connected.is_empty());
     }
 
     /// An edge asks for units, or states what it surrendered. `None` while the request is held: for
@@ -426,7 +432,7 @@ impl Issuer {
         self.handle_applied(now, ledger);
         let looked_at = &mut self.counts.looked_at;
         let at_rest = self.rounds.next_at_rest(&self.slots, ledger, looked_at);
-        let in_use = self.rounds.next_in_use(&self.slots);
+        let in_use = self.rounds.next_in_use(now, &self.slots, ledger);
         for account in at_rest.into_iter().chain(in_use) {
             self.care(now, ledger, &account);
         }
@@ -434,6 +440,7 @@ impl Issuer {
         self.return_idle_pools(now, ledger);
         self.take_back_lowered(now, ledger);
         self.count_losses(now, ledger);
+        self.prefetch(now, ledger);
     }
 
     /// What is to be done; positions come together per slot, news per edge.

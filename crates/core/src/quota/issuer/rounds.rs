@@ -1,18 +1,19 @@
-//! [`Rounds`] chooses the next batch of books for periodic maintenance, which `serve.rs` performs.
+//! [`Rounds`] chooses the next batch of books for the maintenance that `care.rs` performs.
 //!
-//! Active books are visited round-robin. Only two things can happen to an idle book: its window
-//! ends, or a boot that it remembers is fenced. Idle books are therefore skipped until such a
-//! window end is due or some boot is fenced.
+//! A round visits either all active books or all idle ones, a batch at a time. It begins only if it
+//! can find work. For both kinds, that is when a window is over or a boot was fenced. Active books
+//! also need one when a pool or a row may have become idle, and idle books when their reserves are to
+//! be returned.
 
 use super::SlotBook;
 use super::book::Book;
 use super::books::{Books, ByAccount};
 use crate::base::ids::{Boot, Slot};
-use crate::base::time::LedgerTime;
+use crate::base::time::{LedgerTime, Mono};
 use crate::ledger::windows::WindowState;
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::model::account::AccountId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 /// What one timeout looks at beyond accounts that are busy: so many accounts in use, each counted
@@ -26,49 +27,114 @@ const REST_SLICE: usize = 32;
 /// The last account that a round has looked at; `None` between two rounds.
 type Last = Option<(Slot, AccountId)>;
 
-/// The progress of periodic maintenance through the active and the idle books.
+/// The progress of maintenance through the active and the idle books.
 #[derive(Default)]
 pub(super) struct Rounds {
-    in_use: Last,
-    at_rest: Last,
+    in_use: Round,
+    /// When an active book next needs a look, if one does.
+    in_use_due: Option<Mono>,
+    /// The books that became unused. They are laid to rest without a round.
+    unused: BTreeSet<AccountId>,
+    at_rest: Round,
     /// See [`REST_SLICE`].
     found_at_rest: bool,
-    /// [`Ledger::boots_fenced`] when the last round over books at rest began.
+    /// True if the next round over idle books, or the current one, is to visit those with a reserve.
+    reserves_due: bool,
+    visits_reserves: bool,
+}
+
+/// The progress through one kind of books.
+#[derive(Default)]
+struct Round {
+    last: Last,
+    /// [`Ledger::boots_fenced`] when the last round began.
     boots_fenced: u64,
-    /// When the first window is over, of the books that this round left at rest and of those that
-    /// came since. Where another calendar ends one sooner, its book stays as long as it would have.
+    /// When the first window is over, of the books that the last round left and of those that came
+    /// since. Where another calendar ends one sooner, its book stays as long as it would have.
     first_over_at: LedgerTime,
+}
+
+impl Round {
+    /// Begins a round if none is under way, and either `is_due` is set or the ledger calls for one.
+    /// Returns `true` if it began one.
+    fn begin(&mut self, ledger: &Ledger, is_due: bool) -> bool {
+        let has_news =
+            ledger.boots_fenced() != self.boots_fenced || ledger.time() >= self.first_over_at;
+        let begins = self.last.is_none() && (is_due || has_news);
+        if begins {
+            self.boots_fenced = ledger.boots_fenced();
+            self.first_over_at = LedgerTime::NEVER;
+        }
+        begins
+    }
+
+    fn note_window(&mut self, ledger: &Ledger, account: &AccountId) {
+        self.first_over_at = self.first_over_at.min(ledger.window_over_at(account));
+    }
 }
 
 impl Rounds {
     /// A book that was just looked after rests from now on.
     pub(super) fn note_rest(&mut self, ledger: &Ledger, account: &AccountId) {
-        self.first_over_at = self.first_over_at.min(ledger.window_over_at(account));
+        self.at_rest.note_window(ledger, account);
+    }
+
+    /// A book that was just looked after stays active.
+    pub(super) fn note_in_use(&mut self, ledger: &Ledger, account: &AccountId) {
+        self.in_use.note_window(ledger, account);
+    }
+
+    /// Schedules a look at a book that has become unused.
+    pub(super) fn note_unused(&mut self, account: &AccountId) {
+        self.unused.insert(account.clone());
+    }
+
+    /// Schedules a round over the active books for `at`, unless one is due earlier.
+    pub(super) fn look_by(&mut self, at: Mono) {
+        self.in_use_due = Some(self.in_use_due.map_or(at, |due| due.min(at)));
+    }
+
+    /// Schedules the rounds after an edge has disconnected. Its rows may become silent, and reserves
+    /// are returned if it was the last edge.
+    pub(super) fn note_disconnected(&mut self, was_last: bool) {
+        self.look_by(Mono(0));
+        self.reserves_due |= was_last;
     }
 
     /// The next slice of accounts in use.
-    pub(super) fn next_in_use(&mut self, slots: &BTreeMap<Slot, SlotBook>) -> Vec<AccountId> {
-        let mut next = Vec::new();
+    pub(super) fn next_in_use(
+        &mut self,
+        now: Mono,
+        slots: &BTreeMap<Slot, SlotBook>,
+        ledger: &Ledger,
+    ) -> Vec<AccountId> {
+        let unused = std::iter::from_fn(|| self.unused.pop_first());
+        let mut next: Vec<_> = unused.take(CARE_SLICE).collect();
+        let round = &mut self.in_use;
+        if round.begin(ledger, self.in_use_due.is_some_and(|at| at <= now)) {
+            self.in_use_due = None;
+        } else if round.last.is_none() {
+            return next;
+        }
+        let slice = CARE_SLICE.saturating_sub(next.len());
         let take = |account: &AccountId, _: &Book| next.push(account.clone());
-        visit_slice(slots, Books::in_use, &mut self.in_use, CARE_SLICE, take);
+        visit_slice(slots, Books::in_use, &mut round.last, slice, take);
         next
     }
 
-    /// Those of the next slice at rest that have something to forget. Adds the books it has seen to
-    /// `looked_at`.
+    /// Those of the next slice at rest that have something to forget or to return. Adds the books it
+    /// has seen to `looked_at`.
     pub(super) fn next_at_rest(
         &mut self,
         slots: &BTreeMap<Slot, SlotBook>,
         ledger: &Ledger,
         looked_at: &mut u64,
     ) -> Vec<AccountId> {
-        let mut next = Vec::new();
-        if self.at_rest.is_none() {
-            if ledger.boots_fenced() == self.boots_fenced && ledger.time() < self.first_over_at {
-                return next;
-            }
-            self.boots_fenced = ledger.boots_fenced();
-            self.first_over_at = LedgerTime::NEVER;
+        let (mut next, round) = (Vec::new(), &mut self.at_rest);
+        if round.begin(ledger, self.reserves_due) {
+            self.visits_reserves = std::mem::take(&mut self.reserves_due);
+        } else if round.last.is_none() {
+            return next;
         }
         let slice = if self.found_at_rest {
             CARE_SLICE
@@ -81,13 +147,14 @@ impl Rounds {
             let over_at = ledger.window_over_at(account);
             let is_over = over_at <= ledger.time();
             debug_assert_eq!(is_over, ledger.window_state(account) == WindowState::Over);
-            if is_over || book.former_boots().any(fenced) {
+            let returns = self.visits_reserves && book.available > 0;
+            if is_over || returns || book.former_boots().any(fenced) {
                 next.push(account.clone());
             } else {
-                self.first_over_at = self.first_over_at.min(over_at);
+                round.first_over_at = round.first_over_at.min(over_at);
             }
         };
-        visit_slice(slots, Books::at_rest, &mut self.at_rest, slice, look);
+        visit_slice(slots, Books::at_rest, &mut round.last, slice, look);
         self.found_at_rest = !next.is_empty();
         next
     }

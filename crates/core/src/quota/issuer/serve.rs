@@ -5,36 +5,22 @@
 //! invariant whatever is decided here.
 
 use super::book::{Book, Row};
-use super::rounds::CARE_SLICE;
+use super::care::POOL_IDLE_MS;
+use super::reserve::ahead;
 use super::{CONNECTING_MS, Issuer, Output};
 use crate::base::ids::{Boot, Slot, Units};
 use crate::base::time::Mono;
-use crate::ledger::windows::WindowState;
-use crate::ledger::{EdgeBoot, Ledger};
+use crate::ledger::Ledger;
 use crate::model::account::AccountId;
 use crate::planted::planted;
 use crate::protocol::message::{AnswerLine, LeaseState, Recall};
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
-/// Below this limit nothing is acquired ahead: only what is leased at once.
-const AHEAD_LIMIT_MIN: Units = 10_000;
-/// Acquired ahead: at most this part of the limit (0.1 %).
-const AHEAD_PART: Units = 1000;
-/// Acquired ahead: at most this many seconds of demand.
-const AHEAD_SECONDS: Units = 2;
 /// Of a limit, at most this part may stay with edges that are asked to hand in (0.1 %): what is
 /// usable before the first refusal is P3's other 99.9 %.
 const KEEP_PART: Units = 1000;
 /// An unanswered position is proposed again after this.
 const POSITION_REPEAT_MS: u64 = 500;
-/// A pool that did not move for this long is returned.
-const POOL_IDLE_MS: u64 = 10_000;
-/// Between two moments at which idle pools are returned: those of many accounts take one entry of
-/// the log, and not one each.
-const RETURN_EVERY_MS: u64 = 1000;
-/// A row whose edge is neither connected nor heard of for this long is dropped.
-const ROW_SILENT_MS: u64 = 600_000;
 
 /// Whether an answer ends a wait without units.
 pub(super) fn is_refusal(state: LeaseState) -> bool {
@@ -66,6 +52,7 @@ impl Issuer {
         let Some(book) = slot_book.accounts.get_mut(account) else {
             return;
         };
+        self.rounds.look_by(now.plus_ms(POOL_IDLE_MS));
         let stored = ledger.account(account).copied().unwrap_or_default();
         if stored.epoch == epoch {
             // Within its own epoch the replica's total counts as an answer: a late duplicate of a
@@ -105,13 +92,18 @@ impl Issuer {
             && wanted > 0
             && room > 0
         {
-            let units = wanted.saturating_add(ahead(scale, book.demand())).min(room);
+            let ahead = ahead(scale, book.demand());
+            if ahead > 0 && book.acquired == 0 {
+                self.prefetch.note_first_lease(now, ledger);
+            }
+            let units = wanted.saturating_add(ahead).min(room);
             book.asked = Some((book.acquired.saturating_add(units), now));
             self.propose(slot, account);
         } else if book.rows.is_empty() && book.available > 0 {
-            // No edge leases it any more: what is in the pool would only be stranded by a crash.
-            book.return_pool(now);
-            self.propose(slot, account);
+            // No edge leases it any more, so a crash would strand the pool for nothing.
+            if self.trim_pool(now, ledger, account) || has_returned {
+                self.propose(slot, account);
+            }
         } else if has_returned {
             self.propose(slot, account);
         }
@@ -119,10 +111,16 @@ impl Issuer {
         self.stop_awaiting_edges(now, ledger);
         self.recall(now, slot, account, scale, (room, stored.out));
         self.tell(ledger, slot, account, &served, asking);
+        if self
+            .book_of(slot, account)
+            .is_some_and(|book| book.is_unused())
+        {
+            self.rounds.note_unused(account);
+        }
         self.note_busy(slot, account);
     }
 
-    fn book_of(&mut self, slot: Slot, account: &AccountId) -> Option<&mut Book> {
+    pub(super) fn book_of(&mut self, slot: Slot, account: &AccountId) -> Option<&mut Book> {
         self.slots.get_mut(&slot)?.accounts.get_mut(account)
     }
 
@@ -135,7 +133,7 @@ impl Issuer {
     }
 
     /// Busy accounts are looked at whenever the replica or the time moved.
-    fn note_busy(&mut self, slot: Slot, account: &AccountId) {
+    pub(super) fn note_busy(&mut self, slot: Slot, account: &AccountId) {
         let book = self
             .slots
             .get(&slot)
@@ -148,7 +146,7 @@ impl Issuer {
     }
 
     /// Puts the account's totals into the next position of its slot.
-    fn propose(&mut self, slot: Slot, account: &AccountId) {
+    pub(super) fn propose(&mut self, slot: Slot, account: &AccountId) {
         let Some(slot_book) = self.slots.get(&slot) else {
             return;
         };
@@ -359,118 +357,6 @@ impl Issuer {
             state,
         })
     }
-
-    /// Looks after an account: forgets it once its window is over, drops rows of fenced and of long
-    /// silent edges, returns an idle pool, lays its book to rest.
-    pub(super) fn care(&mut self, now: Mono, ledger: &Ledger, account: &AccountId) {
-        let slot = account.slot();
-        let connected = &self.connected;
-        let Some(slot_book) = self.slots.get_mut(&slot) else {
-            return;
-        };
-        let mut is_over = ledger.window_state(account) == WindowState::Over;
-        planted!(books_of_windows_that_are_over_kept, {
-            is_over = false;
-        });
-        if is_over {
-            // Whatever is out of it lapses, in this pool and in cells.
-            slot_book.accounts.remove(account);
-            self.busy.remove(account);
-            return;
-        }
-        let Some(book) = slot_book.accounts.get_mut(account) else {
-            return;
-        };
-        self.counts.looked_at = self
-            .counts
-            .looked_at
-            .saturating_add(book.kept_of_boots() as u64);
-        let fenced = |boot: &Boot| ledger.edge_boot(*boot) == EdgeBoot::Fenced;
-        let gone: Vec<Boot> = book
-            .rows
-            .iter()
-            .filter(|(boot, row)| {
-                let silent = now.since_ms(row.asked_at) >= ROW_SILENT_MS;
-                fenced(boot) || (silent && !connected.contains(boot))
-            })
-            .map(|(boot, _)| *boot)
-            .collect();
-        for boot in gone {
-            let net = book.row_net(boot);
-            book.close_row(boot, slot_book.watermarks.entry(boot).or_default());
-            planted!(rest_of_a_lost_edge_freed, {
-                if fenced(&boot) {
-                    book.free_gone(net);
-                }
-            });
-            planted!(refund_on_timeout, {
-                if !fenced(&boot) {
-                    book.free_gone(net);
-                }
-            });
-        }
-        book.forget_boots(fenced);
-        if has_idle_pool(now, ledger, account, book) {
-            self.idle_pools.insert(account.clone());
-        } else if book.is_unused() {
-            slot_book.accounts.lay_to_rest(account);
-            self.rounds.note_rest(ledger, account);
-        }
-        self.note_busy(slot, account);
-    }
-
-    /// Forgets the numbers of fenced boots, slot by slot, round and round: such a boot is refused
-    /// before its number matters.
-    pub(super) fn forget_numbers(&mut self, ledger: &Ledger) {
-        let from = self.numbers_from.take();
-        let from = from.map_or(Bound::Unbounded, Bound::Included);
-        let mut looked_at = 0_usize;
-        for (slot, slot_book) in self.slots.range_mut((from, Bound::Unbounded)) {
-            if looked_at >= CARE_SLICE {
-                self.numbers_from = Some(*slot);
-                break;
-            }
-            looked_at = looked_at.saturating_add(slot_book.watermarks.len());
-            let fenced = |boot: &Boot| ledger.edge_boot(*boot) == EdgeBoot::Fenced;
-            slot_book.watermarks.retain(|boot, _| !fenced(boot));
-        }
-        self.counts.looked_at = self.counts.looked_at.saturating_add(looked_at as u64);
-    }
-
-    /// Returns the pools that were found idle, unless others were a moment ago.
-    pub(super) fn return_idle_pools(&mut self, now: Mono, ledger: &Ledger) {
-        if self.idle_pools.is_empty()
-            || self
-                .returned_at
-                .is_some_and(|at| now.since_ms(at) < RETURN_EVERY_MS)
-        {
-            return;
-        }
-        self.returned_at = Some(now);
-        for account in std::mem::take(&mut self.idle_pools) {
-            let slot = account.slot();
-            if let Some(book) = self.book_of(slot, &account)
-                && has_idle_pool(now, ledger, &account, book)
-            {
-                book.return_pool(now);
-                self.propose(slot, &account);
-                self.note_busy(slot, &account);
-            }
-        }
-    }
-}
-
-/// True if the pool holds units that were not requested recently, or that no limit allows any more.
-fn has_idle_pool(now: Mono, ledger: &Ledger, account: &AccountId, book: &mut Book) -> bool {
-    if book.available == 0 || book.waiting().next().is_some() {
-        return false;
-    }
-    // Once for each revision: among a million accounts the look-up is the dearest part of a round.
-    let revision = ledger.catalog().revision();
-    if book.limited_at != Some(revision) {
-        book.limited_at = ledger.limit(account).map(|_| revision);
-    }
-    book.limited_at.is_none() || now.since_ms(book.moved_at) >= POOL_IDLE_MS
 }
 
 /// All that any edge can have of an account: what the ledger can still give, and what is out.
@@ -478,12 +364,4 @@ fn most(ledger: &Ledger, account: &AccountId) -> Units {
     let stored = ledger.account(account).copied().unwrap_or_default();
     let room = ledger.limit(account).map_or(0, |limit| stored.room(limit));
     room.saturating_add(stored.out)
-}
-
-/// How much to acquire beyond what is asked for.
-fn ahead(limit: Units, demand: Units) -> Units {
-    if limit < AHEAD_LIMIT_MIN {
-        return 0;
-    }
-    demand.saturating_mul(AHEAD_SECONDS).min(limit / AHEAD_PART)
 }

@@ -17,6 +17,7 @@
 
 mod bundle;
 mod last_word;
+mod observe;
 mod row;
 mod rows;
 mod unsent;
@@ -119,9 +120,6 @@ pub enum Fate {
 
 /// How soon rows that have a message but no known issuer are retried, unless a route arrives first.
 const LOOK_AGAIN_MS: u64 = 1000;
-/// Between two looks at which accounts are asked for ahead, unless one runs out before: so the
-/// accounts of an edge are asked for together, and not one after the other.
-const AHEAD_MS: u64 = 1000;
 /// How long a `none_now` is remembered.
 const REFUSAL_MS: u64 = 1000;
 
@@ -148,6 +146,8 @@ pub struct Lessee<C> {
     let_go_no: LeaseNo,
     rows: Rows<C>,
     routes: BTreeMap<Slot, Route>,
+    /// How many of those routes name each node.
+    slots_of: BTreeMap<NodeId, usize>,
     /// Slots of which units were counted before a write-off, and under which epoch: what issuers of
     /// before it grant may have been written off. So may the grants of `Resolve`s up to the number.
     counted: BTreeMap<Slot, (Epoch, LeaseNo)>,
@@ -156,6 +156,8 @@ pub struct Lessee<C> {
     revision: Revision,
     /// When accounts were last asked for ahead.
     ahead_at: Option<Mono>,
+    /// See [`Lessee::next_observation`].
+    observe_at: Option<Mono>,
     /// After [`Lessee::surrender_all`]: what answers bring is handed in at once.
     leaving: bool,
     outputs: VecDeque<Output>,
@@ -172,10 +174,12 @@ impl<C: Cell> Lessee<C> {
             let_go_no: LeaseNo(0),
             rows: Rows::new(),
             routes: BTreeMap::new(),
+            slots_of: BTreeMap::new(),
             counted: BTreeMap::new(),
             unsent: Unsent::new(),
             revision: Revision::default(),
             ahead_at: None,
+            observe_at: None,
             leaving: false,
             outputs: VecDeque::new(),
             counts: Counts::default(),
@@ -209,6 +213,12 @@ impl<C: Cell> Lessee<C> {
     #[must_use]
     pub fn route(&self, slot: Slot) -> Option<Route> {
         self.routes.get(&slot).copied()
+    }
+
+    /// The nodes that own a slot, as far as this edge knows.
+    pub fn issuers(&self) -> impl Iterator<Item = NodeId> {
+        let owners = self.slots_of.iter().filter(|(_, slots)| **slots > 0);
+        owners.map(|(node, _)| *node)
     }
 
     /// Draws the number for a `Resolve`: rows it opens bind to it.
@@ -326,7 +336,15 @@ impl<C: Cell> Lessee<C> {
                 .get(&route.slot)
                 .map_or(Epoch(0), |known| known.epoch);
             if route.epoch > known {
-                self.routes.insert(route.slot, *route);
+                let before = self.routes.insert(route.slot, *route);
+                if let Some((node, _)) = before.and_then(|before| before.owner) {
+                    let slots = self.slots_of.entry(node).or_default();
+                    *slots = slots.saturating_sub(1);
+                }
+                if let Some((node, _)) = route.owner {
+                    let slots = self.slots_of.entry(node).or_default();
+                    *slots = slots.saturating_add(1);
+                }
                 self.redraw_slot(now, route);
             }
         }
@@ -612,23 +630,6 @@ impl<C: Cell> Lessee<C> {
                 slots,
             },
         });
-    }
-
-    /// Measures every cell: demand, the need to ask ahead, idleness. To be called about every 250
-    /// ms; the cost is one visit per open account.
-    pub fn observe(&mut self, now: Mono) {
-        let is_due = |at: Mono| now.since_ms(at) >= AHEAD_MS;
-        let ahead = self.ahead_at.is_none_or(is_due);
-        if ahead {
-            self.ahead_at = Some(now);
-        }
-        for (account, row) in self.rows.iter_mut() {
-            let surrendered = row.observe(now, ahead);
-            self.counts.surrendered = self.counts.surrendered.saturating_add(surrendered);
-            if let Some(at) = row.due_at() {
-                self.unsent.insert(account.clone(), at);
-            }
-        }
     }
 
     /// What is to be done now. Requests without an answer are repeated with back-off, so this is to

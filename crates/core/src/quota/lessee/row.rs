@@ -26,7 +26,7 @@ const GROWTH_MAX: Units = 64;
 /// A cell unused for this long keeps nothing from a recall and asks for nothing ahead, whatever its
 /// smoothed demand still says: that takes half a minute to fall from a million.
 const QUIET_MS: u64 = 1000;
-/// A cell unused for this long is handed in …
+/// A cell with more than [`GROWTH_MAX`] units that is unused for this long is handed in …
 const IDLE_MS: u64 = 30_000;
 /// … but not before so many times the longest pause between its last uses, where that is more: an
 /// account that is used every few minutes would else cost two messages each time …
@@ -657,6 +657,9 @@ impl<C: Cell> Row<C> {
         if now.since_ms(self.used_at) >= self.idle_ms() && !self.closing {
             return self.hand_in();
         }
+        if self.demand == 0 {
+            return 0;
+        }
         let free = self.cell.free();
         let seconds = if ahead || free < FEW {
             LOW_SECONDS
@@ -674,8 +677,30 @@ impl<C: Cell> Row<C> {
         0
     }
 
+    /// True if the cell was used so recently that its demand must still be measured.
+    pub(super) fn has_demand(&self) -> bool {
+        self.demand > 0
+    }
+
+    /// When [`Self::observe`] next has something to do if no check uses the cell.
+    pub(super) fn observed_next(&self, now: Mono) -> Option<Mono> {
+        if self.has_demand() {
+            return Some(now);
+        }
+        (!self.unbound() && !self.closing).then(|| self.used_at.plus_ms(self.idle_ms()))
+    }
+
+    /// Starts the next sample at `at`, because the cell was not used before then.
+    pub(super) fn skip_until(&mut self, at: Mono) {
+        self.sampled.0 = self.sampled.0.max(at);
+    }
+
     /// How long the cell is kept unused.
     fn idle_ms(&self) -> u64 {
+        // Returning a few units gains nothing, and the next check would wait for a new lease.
+        if self.cell.free() <= GROWTH_MAX {
+            return IDLE_MS_MAX;
+        }
         let usual_ms = self.unused_ms.saturating_mul(IDLE_PAUSES);
         usual_ms.clamp(IDLE_MS, IDLE_MS_MAX)
     }

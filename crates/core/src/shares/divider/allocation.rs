@@ -479,6 +479,9 @@ impl Allocation {
             Bound::Permits(permits) => targets::of_permits(permits, &askers),
             Bound::Rate { .. } => {
                 self.mode = self.mode.next(now, whole, &askers, now < self.cheap_until);
+                if self.mode == Mode::Shared && self.keep_ample_shares(now, contacts) {
+                    return;
+                }
                 let divided = self.mode.divided(whole);
                 match self.mode {
                     Mode::Remote | Mode::Recalled(_) => Vec::new(),
@@ -505,6 +508,33 @@ impl Allocation {
             };
         }
         self.damp(is_over);
+    }
+
+    /// Leaves the shares of a rate as they are if each is far more than its edge needs, and offers the
+    /// free part to an edge without one. Returns `false`, and changes nothing, if that is not enough.
+    ///
+    /// Following the demand of a quiet customer would move the shares back and forth with each request.
+    fn keep_ample_shares(&mut self, now: Mono, contacts: &Contacts) -> bool {
+        let free = self.mode.divided(self.bound.whole().less(self.given()));
+        let is_new = |row: &Row| !row.holds() && row.want(now) > 0;
+        let is_content = |(boot, row): (&Boot, &Row)| match contacts.live(now, *boot) {
+            Some(_) if is_new(row) => row.has_ample(now, free),
+            Some(contact) if row.holds() => {
+                let is_current = row.contact == contact && !row.is_gone(now);
+                is_current && !row.is_mistaken(false) && row.has_ample(now, row.counted())
+            }
+            _ => !row.holds() && !is_new(row),
+        };
+        let keeps = !self.is_over()
+            && self.rows.values().any(Row::holds)
+            && self.rows.values().filter(|row| is_new(row)).count() <= 1
+            && self.rows.iter().all(is_content);
+        if keeps {
+            for row in self.rows.values_mut() {
+                row.aim = is_new(row).then_some(free);
+            }
+        }
+        keeps
     }
 
     /// Drops the targets that differ too little from the current share to be worth a message.

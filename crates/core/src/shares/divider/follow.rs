@@ -38,6 +38,8 @@ impl Divider {
                 let awaited = awaited.get_or_insert_with(|| self.open_sessions(now, ledger));
                 let state = EpochState::new(epoch, (now, ledger.routes_index()), awaited.clone());
                 self.slots.insert(slot, state);
+                self.beginning.insert(slot);
+                self.opened_at = None;
             }
         }
         for (boot, part) in self.future_epoch.take(now, ledger) {
@@ -95,13 +97,23 @@ impl Divider {
 
     /// Opens the epochs that are ready, and adds the buckets that were handed over to them.
     pub(super) fn open_epochs(&mut self, now: Mono, view: &View<'_>) {
-        let mut heirs = Vec::new();
-        for (slot, state) in &mut self.slots {
+        // An open epoch waits only for buckets, and those come with a log entry.
+        if self.opened_at == Some(view.ledger.index()) {
+            return;
+        }
+        let (mut heirs, mut are_open) = (Vec::new(), true);
+        self.beginning.retain(|slot| {
+            let Some(state) = self.slots.get_mut(slot) else {
+                return false;
+            };
             open(&mut self.timers, now, view.ledger, state);
+            are_open &= state.opened.is_some();
             if state.opened.is_some() && state.to_inherit(view.ledger, *slot).is_some() {
                 heirs.push(*slot);
             }
-        }
+            !state.has_inherited
+        });
+        self.opened_at = are_open.then(|| view.ledger.index());
         for slot in heirs {
             self.inherit(now, view, slot);
         }

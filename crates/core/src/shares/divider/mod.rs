@@ -20,8 +20,8 @@
 //!   `after_crash = "refund"`, starts with a full one.
 //!
 //! `allocation.rs` keeps the sum of all shares within the limit. An account is visited only when
-//! something changes (`tick.rs`). It is forgotten once no edge has mentioned it for a minute and
-//! its bucket is full. `cardinality.rs` bounds the number of per-user and per-address accounts.
+//! something changes (`tick.rs`). It is forgotten once no edge holds a share, none has mentioned it
+//! for a minute, and its bucket is full. `cardinality.rs` bounds the number of per-user and per-address accounts.
 
 mod allocation;
 mod asks;
@@ -135,6 +135,10 @@ pub struct Divider {
     future_epoch: FutureEpochBuffer,
     to_hand_over: ToHandOver,
     slots: BTreeMap<Slot, EpochState>,
+    /// The slots whose epoch has not opened, or may still receive the previous epoch's buckets.
+    beginning: BTreeSet<Slot>,
+    /// The log index at which all of those were last found open.
+    opened_at: Option<u64>,
     cardinality: CardinalityLimit,
     in_use: InUse,
     timers: Timers,
@@ -155,6 +159,8 @@ impl Divider {
             future_epoch: FutureEpochBuffer::default(),
             to_hand_over: ToHandOver::default(),
             slots: BTreeMap::new(),
+            beginning: BTreeSet::new(),
+            opened_at: None,
             cardinality: CardinalityLimit::default(),
             in_use: InUse::default(),
             timers: Timers::default(),

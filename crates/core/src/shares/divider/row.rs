@@ -25,6 +25,13 @@ const TURN_MS: u64 = 1000;
 /// An edge that has not mentioned an account for this long is assumed to have no demand for it.
 const QUIET_MS: u64 = 60_000;
 
+/// Such an edge keeps its share for this long if no other edge needs it. An edge gives a share back by
+/// itself when it forgets the caller, which it does after about the same time.
+const KEPT_MS: u64 = 600_000;
+
+/// A share is ample if it has this many times the edge's demand, and room for as many of its batches.
+const AMPLE_TIMES: u64 = 4;
+
 /// A share as it was sent to the edge.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Told {
@@ -238,18 +245,28 @@ impl Row {
         !self.held.share.is_none() && self.held.used_up != used_up
     }
 
-    /// When the edge will count as silent, unless it sends something.
+    /// When the edge's silence ends its share, or the row if it has none.
     pub(super) fn quiet_at(&self) -> Mono {
-        self.heard_at.plus_ms(QUIET_MS)
+        let ms = if self.holds() { KEPT_MS } else { QUIET_MS };
+        self.heard_at.plus_ms(ms)
     }
 
     pub(super) fn is_quiet(&self, now: Mono) -> bool {
         now >= self.quiet_at()
     }
 
+    /// True if this share of a rate is far more than the edge needs.
+    pub(super) fn has_ample(&self, now: Mono, share: Share) -> bool {
+        let (want, batch) = (self.want(now), self.clump.max(self.cost));
+        !self.pressed
+            && !self.needs_share
+            && share.refill.units_per_hour() / AMPLE_TIMES >= want
+            && (want == 0 || share.cap / AMPLE_TIMES >= batch)
+    }
+
     /// The edge's demand plus 10%, or 0 if it is silent.
     pub(super) fn want(&self, now: Mono) -> u64 {
-        if self.is_quiet(now) {
+        if now.since_ms(self.heard_at) >= QUIET_MS {
             return 0;
         }
         self.demand.saturating_add(self.demand.div_ceil(10))

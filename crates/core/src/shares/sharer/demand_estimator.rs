@@ -52,6 +52,10 @@ impl Stretch {
     }
 
     fn per_hour(self) -> u64 {
+        if self.units == 0 {
+            // Most accounts have no demand, and dividing 128 bits is slow.
+            return 0;
+        }
         let per_hour = self.units.checked_div(self.ms.into()).unwrap_or(0);
         u64::try_from(per_hour).unwrap_or(u64::MAX)
     }
@@ -162,6 +166,11 @@ impl DemandEstimator {
             self.last = (now, self.demand());
         }
         came > 0
+    }
+
+    /// Starts the next reading at `at`.
+    pub(super) fn skip_until(&mut self, at: Mono) {
+        self.measured_at = self.measured_at.max(at);
     }
 
     fn has_stopped(&self, now: Mono, clump: Units) -> bool {

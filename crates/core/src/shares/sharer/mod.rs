@@ -24,6 +24,7 @@ mod contact;
 mod demand_estimator;
 mod demands;
 mod farewell;
+mod observe;
 mod outbox;
 mod refusals;
 mod rerouting;
@@ -35,7 +36,7 @@ pub use asks::{AskEnd, Refused};
 use crate::base::ids::{AskNo, Boot, Epoch, NodeId, Rev, Slot, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
-use crate::model::share::{BEAT_MS, Share};
+use crate::model::share::Share;
 use crate::planted::planted;
 use crate::protocol::message::{Demand, Route, Standing};
 use crate::shares::drift::Stood;
@@ -135,6 +136,8 @@ pub struct Sharer<C: Cell> {
     unsaid: BTreeSet<AccountId>,
     /// The number of the last tick, at which changes that are not urgent were reported.
     tick: u64,
+    /// See [`Sharer::is_still`].
+    is_still: bool,
     /// The earliest time at which a rejoin may be due.
     rejoin_at: Option<Mono>,
     asks: Asks,
@@ -157,6 +160,7 @@ impl<C: Cell> Sharer<C> {
             slots: BTreeMap::new(),
             unsaid: BTreeSet::new(),
             tick: 0,
+            is_still: true,
             rejoin_at: None,
             asks: Asks::default(),
             farewells: None,
@@ -315,22 +319,6 @@ impl<C: Cell> Sharer<C> {
                     // Every deadline measured by this clock is too late.
                     self.void_all();
                     self.contacts.clear();
-                }
-            }
-        }
-    }
-
-    /// Measures the demand of every cell and drops expired shares. Call this about every 250 ms. It
-    /// visits each open account once.
-    pub fn observe(&mut self, now: Mono) {
-        let tick = now.0 / BEAT_MS;
-        let is_tick = std::mem::replace(&mut self.tick, tick) != tick;
-        for state in self.slots.values_mut() {
-            for (account, row) in &mut state.rows {
-                let overrun = row.end_if_over(now);
-                self.counts.overrun = self.counts.overrun.saturating_add(overrun);
-                if row.observe(now, is_tick) {
-                    self.unsaid.insert(account.clone());
                 }
             }
         }

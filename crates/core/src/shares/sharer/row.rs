@@ -250,6 +250,17 @@ impl<C: Cell> Row<C> {
         self.has_news_of_rate(now, lacks, is_tick)
     }
 
+    /// True if the row has no demand, no permits in use, and nothing to report.
+    pub(super) fn is_still(&self) -> bool {
+        let is_held = self.cell.in_use().is_some_and(|in_use| in_use > 0);
+        self.demand() == 0 && self.due == 0 && !self.told_pressed && !is_held
+    }
+
+    /// Starts the next measurement at `at`, because the cell was not used before then.
+    pub(super) fn skip_until(&mut self, at: Mono) {
+        self.estimator.skip_until(at);
+    }
+
     /// True if the demand for permits must be reported. Checks at other edges may be waiting, so
     /// this does not wait for a tick. A rise is reported before the share is too small, because
     /// permits in use cannot be reassigned.

@@ -60,6 +60,12 @@ fn the_pool_of_a_removed_limit_is_returned() {
 }
 
 #[test]
+fn a_quiet_account_keeps_a_reserve_while_it_is_far_from_its_limit() {
+    let mut script = IssuerScript::new();
+    self::script("reserve", |line| script.run(line));
+}
+
+#[test]
 fn a_lowered_quota_takes_leased_units_back() {
     let mut script = IssuerScript::new();
     self::script("limit_lowered", |line| script.run(line));

@@ -1,0 +1,114 @@
+//! Acquires reserves for many customers at once, before their first requests.
+//!
+//! After a start, a takeover or the beginning of a month, no account has a reserve, and the first
+//! request of each customer waits for a commit. When many such requests come in a short time, the
+//! issuer goes through the catalog's keys once and acquires the reserves of all their accounts. A
+//! hundred accounts then share one log entry. A cluster with few customers never does this.
+
+use super::Issuer;
+use super::reserve::{self, SLOT_RESERVES_MAX};
+use crate::base::ids::{SLOTS, Slot};
+use crate::base::time::Mono;
+use crate::ledger::Ledger;
+use crate::model::account::{AccountId, Environment, Name};
+use crate::model::catalog::{Allowance, Key};
+
+/// A pass over the keys begins after this many first leases within [`RUSH_MS`].
+const RUSH_LEASES: u32 = 32;
+const RUSH_MS: u64 = 2000;
+/// The pause from the beginning of a pass to the next, unless slots have moved.
+const PAUSE_MS: u64 = 600_000;
+/// The most keys that one timeout examines.
+const KEYS_MAX: usize = 512;
+/// A pass waits while this many accounts are busy, so that it does not delay the positions for which
+/// checks are waiting.
+const BUSY_MAX: usize = 128;
+
+/// The recent first leases, and the progress of a pass over the keys.
+#[derive(Default)]
+pub(super) struct Prefetch {
+    /// When the count of first leases began, and the count.
+    rush: (Mono, u32),
+    /// When the last pass began, and the index of the slot table at that time.
+    began: Option<(Mono, u64)>,
+    is_running: bool,
+    /// The last key that the running pass has examined.
+    after: Option<Name>,
+}
+
+impl Prefetch {
+    /// Notes that a check waits for a commit which a reserve would have saved.
+    pub(super) fn note_first_lease(&mut self, now: Mono, ledger: &Ledger) {
+        if now.since_ms(self.rush.0) >= RUSH_MS {
+            self.rush = (now, 0);
+        }
+        self.rush.1 = self.rush.1.saturating_add(1);
+        let is_recent = |(at, routes): (Mono, u64)| {
+            now.since_ms(at) < PAUSE_MS && routes == ledger.routes_index()
+        };
+        // In a larger catalog, customers who never call would take the places of those who do.
+        let [.., keys] = ledger.catalog().sizes();
+        let fits = keys <= SLOT_RESERVES_MAX.saturating_mul(SLOTS.into());
+        if self.rush.1 >= RUSH_LEASES && fits && !self.began.is_some_and(is_recent) {
+            self.began = Some((now, ledger.routes_index()));
+            (self.is_running, self.after) = (true, None);
+        }
+    }
+}
+
+impl Issuer {
+    /// Continues the pass over the keys, if one is running.
+    pub(super) fn prefetch(&mut self, now: Mono, ledger: &Ledger) {
+        if !self.prefetch.is_running {
+            return;
+        }
+        let after = self.prefetch.after.clone();
+        let mut keys = ledger.catalog().keys_after(after.as_ref());
+        for _ in 0..KEYS_MAX {
+            if self.busy.len() >= BUSY_MAX {
+                return;
+            }
+            let Some(key) = keys.next().filter(|_| !self.connected.is_empty()) else {
+                self.prefetch.is_running = false;
+                return;
+            };
+            self.prefetch.after = Some(key.id.clone());
+            for account in self.quotas_of(ledger, key) {
+                self.acquire_reserve(now, ledger, &account);
+            }
+        }
+    }
+
+    /// The current quota accounts of a live key, if this issuer is leasing for its customer.
+    fn quotas_of(&self, ledger: &Ledger, key: &Key) -> Vec<AccountId> {
+        let catalog = ledger.catalog();
+        let license = catalog.license(key.license.as_str());
+        let slot = license.map(|license| Slot::of(license.customer.as_str()));
+        let is_leasing =
+            |slot| self.slots.contains_key(&slot) && !self.releasing.contains_key(&slot);
+        if key.environment != Environment::Live || !slot.is_some_and(is_leasing) {
+            return Vec::new();
+        }
+        let Ok((principal, _)) = catalog.caller_of_key(key.id.as_str(), ledger.time()) else {
+            return Vec::new();
+        };
+        let limits = principal.limits.into_iter();
+        let quotas = limits.filter(|limit| matches!(limit.allowance, Allowance::Quota(_)));
+        // The accounts of single users and addresses are not known before they call.
+        let accounts = quotas.map(|limit| limit.account);
+        accounts.filter(|id| id.unnamed().is_none()).collect()
+    }
+
+    fn acquire_reserve(&mut self, now: Mono, ledger: &Ledger, account: &AccountId) {
+        let (slot, units) = (account.slot(), reserve::half(self.reserve(ledger, account)));
+        let Some(books) = self.slots.get_mut(&slot).map(|slot| &mut slot.accounts) else {
+            return;
+        };
+        if units > 0 && books.get(account).is_none() {
+            let out = ledger.account(account).map_or(0, |row| row.out);
+            books.open(account, out).asked = Some((units, now));
+            self.propose(slot, account);
+            self.note_busy(slot, account);
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! The driver's pass over its cells, which collects usage and measures demand four times a second.
+//!
+//! An edge may know a hundred thousand callers, of which few have called since the last pass. Most
+//! passes are therefore *partial*, and visit only the accounts that checks have touched or that still
+//! have demand. A *full* pass visits all of them. It also returns idle leases and closes the accounts
+//! that no caller refers to. An edge with few callers makes only full passes, and an edge at which
+//! nothing happens makes none.
+
+use super::{Driver, Mono};
+use crate::cache::touched::{Group, Marks};
+use crate::principal::Caller;
+use std::collections::BTreeSet;
+use tollgate_core::account::AccountId;
+use tollgate_core::catalog::Allowance;
+
+/// Passes continue for this long after the last change, because some of its effects are reported only
+/// once a second.
+const SETTLE_MS: u64 = 2000;
+/// Full passes visit about this many principals a second, but are at most [`FULL_MS_MAX`] apart.
+const FULL_PER_SECOND: u64 = 2000;
+const FULL_MS_MAX: u64 = 10_000;
+/// A pass is full if more than one in this many principals has been touched, or has come or gone.
+const FULL_PART: u64 = 4;
+
+/// The accounts that a partial pass visits.
+#[derive(Default)]
+pub(super) struct Active {
+    pub(super) quotas: BTreeSet<AccountId>,
+    pub(super) shares: BTreeSet<AccountId>,
+}
+
+impl Active {
+    pub(super) fn add(&mut self, caller: &Caller) {
+        for (limit, account) in caller.limits() {
+            match limit.allowance {
+                Allowance::Quota(_) => self.quotas.insert(account.id.clone()),
+                Allowance::Rate(_) | Allowance::Permits(_) => {
+                    self.shares.insert(account.id.clone())
+                }
+            };
+        }
+    }
+}
+
+/// What the driver remembers from one pass to the next.
+#[derive(Default)]
+pub(super) struct Passes {
+    marks: Marks,
+    /// The active accounts, or `None` if the last pass was full.
+    active: Option<Active>,
+    /// The counts of checks and of changes to the registry, and when something last changed.
+    seen: (u64, u64),
+    changed_at: Mono,
+    /// The time of the last pass, also if it was skipped.
+    passed_at: Mono,
+    /// True if the last pass was skipped or partial.
+    has_left_out: bool,
+    /// The time of the last full pass, and the count of changes to the registry then.
+    full: (Mono, u64),
+}
+
+impl Passes {
+    /// Notes something that may need a pass, such as a message about units.
+    pub(super) fn note_change(&mut self, now: Mono) {
+        self.changed_at = now;
+    }
+
+    pub(super) fn active(&self) -> Option<&Active> {
+        self.active.as_ref()
+    }
+}
+
+impl Driver {
+    /// Makes the pass that is due. Returns `true` if it was a full one.
+    pub(super) fn pass_over_cells(&mut self, now: Mono) -> bool {
+        let is_still = self.is_still(now);
+        let since = std::mem::replace(&mut self.passes.passed_at, now);
+        let mut groups = self
+            .passes
+            .marks
+            .take(&self.cache.touched, &self.cache.counts);
+        let changed = self.registry.take_changed();
+        if is_still && groups.is_empty() && self.passes.active.is_none() {
+            self.passes.has_left_out = true;
+            return false;
+        }
+        self.estimates.note_touched(&groups);
+        // The last pass before a pause is full, so that nothing is left undone.
+        if is_still || self.is_full_pass_due(now, groups.len()) {
+            self.pass_fully(now, since);
+            return true;
+        }
+        let mut active = self
+            .passes
+            .active
+            .take()
+            .unwrap_or_else(|| self.find_active());
+        for (hash, caller) in &changed {
+            groups.insert(Group::of(*hash));
+            active.add(caller);
+        }
+        let callers = groups
+            .iter()
+            .flat_map(|group| self.registry.callers_of(*group));
+        callers.for_each(|caller| active.add(caller));
+        self.collect_active(now, &groups, &mut active);
+        self.observe_active(now, since, &mut active);
+        (self.passes.active, self.passes.has_left_out) = (Some(active), true);
+        false
+    }
+
+    /// True if nothing has changed for a while, and time alone calls for no pass.
+    fn is_still(&mut self, now: Mono) -> bool {
+        let seen = (self.cache.counts.activity(), self.registry.changes());
+        let has_accounts = |active: &Active| !active.quotas.is_empty() || !active.shares.is_empty();
+        let has_work = std::mem::replace(&mut self.passes.seen, seen) != seen
+            || self.passes.active.as_ref().is_some_and(has_accounts)
+            || self.is_waiting()
+            || self.cache.reservations.count() > 0
+            || self.lessee.next_observation().is_some_and(|at| at <= now)
+            || !self.rates.is_still();
+        if has_work {
+            self.passes.note_change(now);
+        }
+        now.since_ms(self.passes.changed_at) >= SETTLE_MS
+    }
+
+    fn is_full_pass_due(&self, now: Mono, touched: usize) -> bool {
+        let (full_at, changes) = self.passes.full;
+        let principals = self.registry.principals() as u64;
+        let changed = self.registry.changes().wrapping_sub(changes);
+        now.since_ms(full_at) >= (principals * 1000 / FULL_PER_SECOND).min(FULL_MS_MAX)
+            || changed.max(touched as u64) > principals / FULL_PART
+            || self.reports.reporter.is_none()
+    }
+
+    fn pass_fully(&mut self, now: Mono, since: Mono) {
+        if std::mem::take(&mut self.passes.has_left_out) {
+            self.lessee.skip_until(since);
+            self.rates.sharer.skip_until(since);
+        }
+        (self.passes.active, self.passes.full) = (None, (now, self.registry.changes()));
+        self.collect(now);
+        self.lessee.observe(now);
+        self.rates.observe(now);
+        self.estimates.note_full_pass();
+        self.estimates.observe_permits(self.rates.sharer.cells());
+    }
+
+    /// Finds the accounts that the last full pass has left active.
+    pub(super) fn find_active(&self) -> Active {
+        let reserved = self.lessee.cells().filter(|(_, cell)| cell.reserved() > 0);
+        let quotas = self
+            .lessee
+            .active()
+            .chain(reserved.map(|(account, _)| account));
+        Active {
+            quotas: quotas.cloned().collect(),
+            shares: self.rates.active().cloned().collect(),
+        }
+    }
+
+    fn observe_active(&mut self, now: Mono, since: Mono, active: &mut Active) {
+        // The issuer is told of reserved units once a second, so their accounts stay active.
+        let is_reserved = |account: &&AccountId| {
+            let cell = self.lessee.cell(account);
+            cell.is_some_and(|cell| cell.reserved() > 0)
+        };
+        let reserved: Vec<_> = active.quotas.iter().filter(is_reserved).cloned().collect();
+        self.lessee.observe_active(now, since, &mut active.quotas);
+        active.quotas.extend(reserved);
+        let sharer = &self.rates.sharer;
+        let cells = active
+            .shares
+            .iter()
+            .filter_map(|id| Some((id, sharer.cell(id)?)));
+        let cells: Vec<_> = cells.collect();
+        self.estimates.observe_permits(cells.iter().copied());
+        let debtors = cells.iter().filter(|(_, cell)| cell.debt() > 0);
+        let debtors: Vec<_> = debtors.map(|(account, _)| (*account).clone()).collect();
+        self.rates
+            .sharer
+            .observe_active(now, since, &mut active.shares);
+        for account in debtors {
+            self.rates.repay(now, &account, Vec::new());
+            active.shares.insert(account);
+        }
+    }
+}
