@@ -187,3 +187,84 @@ impl Driver {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::driver;
+    use super::*;
+    use crate::api::CheckRequest;
+    use crate::principal::testing::info;
+    use tollgate_core::ids::{Boot, SessionId};
+    use tollgate_core::lessee::Cell;
+    use tollgate_core::reporter::{JournalRecord, Reporter};
+
+    const CALLERS: usize = 4000;
+
+    fn account(caller: usize) -> AccountId {
+        AccountId::parse(&format!("live/acme/-/key=k{caller}/calls/open")).unwrap()
+    }
+
+    /// A driver with many callers of ten units each, after its first pass.
+    fn with_many_callers(now: Mono) -> Driver {
+        let mut driver = driver(now, 600_000);
+        driver.reports.reporter = Some(Reporter::new(SessionId(3), Boot(4), true));
+        for caller in 0..CALLERS {
+            let (key, account) = (format!("k{caller}"), account(caller));
+            let info = info(&key, &[(account.as_str(), "requests")]);
+            driver.add(now, driver.cache.hash(&key), &info);
+            driver.lessee.cell(&account).unwrap().deposit(10);
+        }
+        assert!(driver.pass_over_cells(now), "the first pass is full");
+        driver
+    }
+
+    fn check(driver: &Driver, now: Mono, caller: usize) {
+        let key = format!("k{caller}");
+        let answer = driver.cache.check(now, &CheckRequest::new(&key));
+        assert!(answer.outcome.is_allowed());
+    }
+
+    /// The units of quotas and of meters that the reporter has.
+    fn collected(driver: &Driver) -> (u64, u64) {
+        let reporter = driver.reports.reporter.as_ref().unwrap();
+        let Some(JournalRecord::Checkpoint(checkpoint)) = reporter.checkpoint() else {
+            return (0, 0);
+        };
+        let spent = checkpoint.spent.iter().map(|line| line.leased).sum();
+        (
+            spent,
+            checkpoint.usage.iter().map(|(_, line)| line.units).sum(),
+        )
+    }
+
+    #[test]
+    fn a_partial_pass_collects_all_usage_and_visits_few_accounts() {
+        let now = Mono(10_000);
+        let mut driver = with_many_callers(now);
+        for caller in [7, 7, 1234] {
+            check(&driver, now, caller);
+        }
+        assert!(!driver.pass_over_cells(now.plus_ms(250)));
+        assert_eq!(collected(&driver), (3, 3));
+        let active = &driver.passes.active().unwrap().quotas;
+        assert_eq!(*active, [7, 1234].map(account).into());
+
+        // The caller is gone by the next pass, so only the registry can name its account.
+        check(&driver, now, 99);
+        driver.forget(driver.cache.hash("k99"));
+        assert!(!driver.pass_over_cells(now.plus_ms(500)));
+        assert_eq!(collected(&driver), (4, 4));
+
+        assert!(driver.pass_over_cells(now.plus_ms(2000)));
+        assert_eq!(collected(&driver), (4, 4), "nothing counts twice");
+    }
+
+    #[test]
+    fn a_pass_is_full_when_most_callers_have_called() {
+        let now = Mono(10_000);
+        let mut driver = with_many_callers(now);
+        (0..CALLERS).for_each(|caller| check(&driver, now, caller));
+        assert!(driver.pass_over_cells(now.plus_ms(250)));
+        assert_eq!(collected(&driver), (4000, 4000));
+    }
+}

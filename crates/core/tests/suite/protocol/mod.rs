@@ -6,6 +6,7 @@
 mod cluster;
 mod cluster_properties;
 mod issuer_bounds;
+mod issuer_prefetch;
 mod issuer_rest;
 mod issuer_script;
 mod lessee_bounds;

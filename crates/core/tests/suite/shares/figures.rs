@@ -161,11 +161,27 @@ fn a_quiet_account_costs_nothing_and_is_forgotten() {
     println!("one edge that wants a fifth of a rate: {messages} messages a minute, {passed:?}");
     assert!(passed[0].1 == 0 && messages <= 30);
     world.demand(0, 0);
-    world.run(world.now + 90 * SECOND);
+    world.run(world.now + 630 * SECOND);
     let before = world.edges[0].messages;
     world.run(world.now + 60 * SECOND);
     assert_eq!(world.edges[0].messages, before);
     assert_eq!(world.nodes[0].divider.accounts(), 0);
+}
+
+#[test]
+fn the_shares_of_a_customer_far_below_its_rate_stay_where_they_are() {
+    let mut world = world(1, (10_000, 10_000), &[1, 1]);
+    let before = world.nodes[0].divider.counts();
+    assert!(before.shares >= 2);
+    for turn in 0..6 {
+        world.demand(turn % 2, 3600);
+        world.demand(1 - turn % 2, 0);
+        let passed = passed(&mut world, 90 * SECOND);
+        assert!(passed[turn % 2].0 > 0 && passed[turn % 2].1 == 0);
+    }
+    let after = world.nodes[0].divider.counts();
+    assert_eq!((after.shares, after.served), (before.shares, before.served));
+    check(&mut world);
 }
 
 #[test]
