@@ -5,8 +5,6 @@
 
 mod changes;
 pub mod limits;
-#[cfg(test)]
-mod tests;
 
 use super::catalog::{CUSTOMERS, METERS, ROUTES, customer_id, owner};
 use super::evidence::{Evidence, Request, What};

@@ -1,8 +1,11 @@
 //! Each test changes one thing in a good run, and expects the checker to name the broken promise.
 
-use super::super::catalog::{BURST, Plan};
-use super::super::evidence::{Books, Change, Digest, EdgeKill, Recovery, Restore};
-use super::*;
+use tollgate_jepsen::chaos::campaign::catalog::{BURST, CUSTOMERS, Plan, owner};
+use tollgate_jepsen::chaos::campaign::checker::judge;
+use tollgate_jepsen::chaos::campaign::evidence::{
+    Books, Change, Digest, EdgeKill, Evidence, Recovery, Request, Restore, What,
+};
+use tollgate_jepsen::chaos::history::Outcome;
 
 const SECOND: u64 = 1_000_000;
 
