@@ -340,7 +340,7 @@ fn a_survivor_gives_a_backup_and_stays_out_of_the_restored_cluster() {
     let leader = format!("--addr {}", cluster.admin_address(1));
     done(
         &cluster,
-        &format!("node add 2={quic} --reason test {leader}"),
+        &format!("node add 2={quic} --reason test --idempotency-key add {leader}"),
     );
     until("node 2 to vote", || {
         let said = admin(
@@ -357,7 +357,8 @@ fn stripe_gets_no_record_again_that_it_may_have_forgotten() {
     let stripe = Receiver::start(|_, _| Reply::With(200, "{}"));
     let mut cluster = started();
     fs::write(cluster.dir().join("key.txt"), "sk_test_1").unwrap();
-    let create = "sink create stripe --format stripe --secret-file key.txt --reason test";
+    let create = "sink create stripe --format stripe --secret-file key.txt --reason test \
+                  --idempotency-key sink";
     done(
         &cluster,
         &format!("{create} --url {} --paused", stripe.url()),
@@ -399,7 +400,7 @@ fn stripe_gets_no_record_again_that_it_may_have_forgotten() {
     let number = done(&cluster, "sink rejected stripe")[0]["number"].take();
     done(
         &cluster,
-        &format!("sink retry stripe --numbers {number} --reason test"),
+        &format!("sink retry stripe --numbers {number} --reason test --idempotency-key retry"),
     );
     deliver(&cluster, [1, 0]);
     assert_eq!(stripe.requests()[before].body, sent);
