@@ -105,7 +105,15 @@ pub(crate) async fn run(
         "Creating the plan, customers and test keys of {name}."
     ));
     let deadline = Instant::now() + args.recovery_timeout;
-    catalog.create(route, deadline).await?;
+    if let Err(mut failure) = catalog.create(route, deadline).await {
+        if failure.exit == Exit::Unavailable {
+            failure.message.push_str(&format!(
+                "\nNo fault was injected. If licenses whose ids begin with {name} appear, you can \
+                 cancel them. Nobody has the secrets of their keys."
+            ));
+        }
+        return Err(failure);
+    }
 
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
     let mut report = Report {

@@ -10,6 +10,9 @@ use crate::cli::output::number;
 /// The width of a chart that stands in a table cell.
 const CELL_WIDTH: f64 = 340.0;
 
+/// With more faults than this, their shading would fill the small chart of a quota.
+const SHADED_FAULTS_MAX: usize = 40;
+
 fn cell_scale(max: u64) -> Scale {
     Scale {
         from: 22.0,
@@ -67,7 +70,9 @@ pub(super) fn quota(report: &Report, quota: &LimitUse) -> String {
         max: highest.saturating_add(highest / 8),
     };
     let mut svg = Svg::default();
-    shade_faults(&mut svg, report, x, y);
+    if report.faults.len() <= SHADED_FAULTS_MAX {
+        shade_faults(&mut svg, report, x, y);
+    }
     svg.level(x, y.from, "0");
     svg.text("end", x.from - 8.0, y.at(limit) + 4.0, &number(limit));
 

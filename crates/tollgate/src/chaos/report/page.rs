@@ -144,7 +144,7 @@ fn figures(report: &Report) -> String {
         ),
         (number(report.faults.len() as u64), "faults injected"),
         (percent(decided, traffic.total()), "of requests decided"),
-        (or_dash(tail.map(latency)), "p99 of admitted requests"),
+        (or_dash(tail.map(latency)), "p99 when admitted"),
         (slowest_recovery(&report.faults), "slowest recovery"),
     ];
     let figures = figures.map(|(value, label)| format!("<div><b>{value}</b>{label}</div>"));

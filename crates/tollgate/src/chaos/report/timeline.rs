@@ -186,7 +186,9 @@ impl Timeline<'_> {
     fn rates(&mut self, heading: &str, outcomes: &[Outcome], height: f64) {
         let peaks = self.columns.iter().map(|it| it.rate_rounded_up(outcomes));
         let peak = peaks.max().unwrap_or(0).max(1);
-        let step = round_up(peak.div_ceil(3));
+        // The room above the peak keeps the shading of the faults visible.
+        let peak = peak + peak / 10;
+        let step = round_up(peak.div_ceil(4));
         let steps = peak.div_ceil(step);
         let legend: Vec<_> = outcomes.iter().copied().map(outcome_style).collect();
         let (x, y) = (self.x, self.panel(heading, &legend, height, steps * step));
