@@ -31,10 +31,10 @@ pub(super) fn quotas_hold(quotas: &[Quota], books: &[Books]) -> Property {
     let mut property = Property::new("No quota is exceeded", measured);
     for quota in quotas.iter().filter(|it| it.exceeded_at_ms.is_some()) {
         let evidence = format!(
-            "Edges admitted {} for {}, whose quota is {}.",
-            count(quota.admitted, "unit"),
+            "The customer {} went over its quota of {}, and was admitted {} in all.",
             quota.usage.name,
-            number(quota.usage.limit)
+            number(quota.usage.limit),
+            count(quota.admitted, "unit")
         );
         property.violate(quota.exceeded_at_ms, evidence);
     }

@@ -2,12 +2,13 @@
 
 use super::receiver::{Receiver, Reply};
 use crate::cluster::Cluster;
-use crate::process::{Exit, Said, run, until};
+use crate::process::{Exit, PROGRAM, Process, Said, run, until};
 use crate::{check, credential_under, usage};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use tollgate::chaos::report::{
     Fact, Fault, LimitChange, LimitUse, Outcome, Property, Recovery, Report,
 };
@@ -44,17 +45,24 @@ fn start() -> (Cluster, String) {
     (cluster, credential)
 }
 
-/// Writes the hooks file, and returns a function that runs the command with further options.
-fn chaos(cluster: &Cluster, hooks: &str, options: &str) -> impl FnOnce() -> Said + use<> {
-    let dir = cluster.dir();
-    fs::write(dir.join("hooks.toml"), hooks).unwrap();
+/// Writes the hooks file, and returns the command line with further options.
+fn command_line(cluster: &Cluster, hooks: &str, options: &str) -> String {
+    fs::write(cluster.dir().join("hooks.toml"), hooks).unwrap();
     let [a, b, c] = [1, 2, 3].map(|node| cluster.admin_address(node));
-    let line = format!(
+    format!(
         "chaos --hooks hooks.toml --addr {a},{b},{c} --tls-dir tls --edge http://{} --rate 50 \
          --max-stale 4s --recovery-timeout 120s --seed 7 --output json {options}",
         cluster.edge_address()
-    );
-    move || run(&dir, &Vec::from_iter(line.split_whitespace()), &[])
+    )
+}
+
+fn chaos(cluster: &Cluster, hooks: &str, options: &str) -> Said {
+    let line = command_line(cluster, hooks, options);
+    run(
+        &cluster.dir(),
+        &Vec::from_iter(line.split_whitespace()),
+        &[],
+    )
 }
 
 /// Runs an admin command until the cluster answers it.
@@ -118,7 +126,13 @@ fn a_cluster_passes_and_nothing_of_the_test_is_billed() {
         "#,
         pids[0], pids[1]
     );
-    let running = std::thread::spawn(chaos(&cluster, &hooks, "--duration 5s --report out"));
+    let line = command_line(&cluster, &hooks, "--duration 5s --report out");
+    // If the test fails, this process is killed before the nodes, whose ids its hooks hold.
+    let mut running = Process::spawn(
+        &dir,
+        "chaos",
+        Command::new(PROGRAM).args(line.split_whitespace()),
+    );
     until("the end of the chaos test", || {
         if dir.join("restart").exists() {
             cluster.lose_node_number(3);
@@ -126,9 +140,9 @@ fn a_cluster_passes_and_nothing_of_the_test_is_billed() {
             fs::write(dir.join("node3.pid"), cluster.node_pids()[2].to_string()).unwrap();
             fs::remove_file(dir.join("restart")).unwrap();
         }
-        running.is_finished().then_some(())
+        running.has_ended().then_some(())
     });
-    assert_eq!(running.join().unwrap().json(Exit::Ok)["verdict"], "passed");
+    running.must_end_cleanly();
 
     let read = |file| fs::read_to_string(dir.join("out").join(file)).unwrap();
     let (json, html) = (read("report.json"), read("report.html"));
@@ -179,7 +193,7 @@ fn an_edge_that_admits_everything_fails_the_test() {
     let hooks =
         "pause = '1s'\n[[fault]]\nname = 'none'\nstart = 'true'\nstop = 'true'\nduration = '1s'";
     let options = format!("--duration 1s --edge {} --report out", planted.address);
-    let summary = chaos(&cluster, hooks, &options)().json(Exit::Violated);
+    let summary = chaos(&cluster, hooks, &options).json(Exit::Violated);
     let violated = rows(&summary["properties"]).filter(|it| it["status"] == "violated");
     let violated: Vec<&Value> = violated.map(|property| &property["name"]).collect();
     let expected = json!(["No quota is exceeded", "Revoked keys stay refused"]);
@@ -207,7 +221,7 @@ fn the_stop_command_always_runs_and_roles_and_approvals_are_respected() {
             "within 1 s and was killed",
         ),
     ] {
-        let summary = chaos(&cluster, &hooks(fields), "--duration 1s")().json(Exit::Failed);
+        let summary = chaos(&cluster, &hooks(fields), "--duration 1s").json(Exit::Failed);
         assert_eq!(summary["verdict"], "inconclusive", "{summary}");
         let found = summary["problems"][0].as_str().unwrap();
         assert!(found.contains(problem), "{summary}");
@@ -219,7 +233,7 @@ fn the_stop_command_always_runs_and_roles_and_approvals_are_respected() {
 
     let hooks = hooks("start = 'true'");
     let customers = admin(&cluster, "customer list");
-    let schedule = chaos(&cluster, &hooks, "--dry-run")().json(Exit::Ok);
+    let schedule = chaos(&cluster, &hooks, "--dry-run").json(Exit::Ok);
     assert_eq!(schedule["faults"][0]["name"], "f");
     let certs = [
         "certs",
@@ -231,7 +245,7 @@ fn the_stop_command_always_runs_and_roles_and_approvals_are_respected() {
         "olga",
     ];
     assert_eq!(run(&cluster.dir(), &certs, &[]).exit(), Exit::Ok);
-    chaos(&cluster, &hooks, "--role operator --admin olga")()
+    chaos(&cluster, &hooks, "--role operator --admin olga")
         .fails(Exit::Failed, &["olga has the role operator"]);
     admin(
         &cluster,
@@ -240,7 +254,7 @@ fn the_stop_command_always_runs_and_roles_and_approvals_are_respected() {
     until("the first node to know the policy", || {
         admin(&cluster, "change policy")["kinds"].get(0).map(drop)
     });
-    chaos(&cluster, &hooks, "")().fails(
+    chaos(&cluster, &hooks, "").fails(
         Exit::Failed,
         &["changes to keys need", "Nothing was changed"],
     );
