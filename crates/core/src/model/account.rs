@@ -423,7 +423,11 @@ impl AccountId {
     pub fn slot(&self) -> Slot {
         // Asked for on every command and message: the second part is found without checking the
         // others again.
-        Slot::of(self.0.split('/').nth(1).unwrap_or_default())
+        let slashes = self.0.bytes().enumerate().filter(|(_, byte)| *byte == b'/');
+        let mut slashes = slashes.map(|(at, _)| at);
+        let customer = slashes.next().zip(slashes.next());
+        let customer = customer.and_then(|(before, end)| self.0.get(before.saturating_add(1)..end));
+        Slot::of(customer.unwrap_or_default())
     }
 }
 
@@ -519,7 +523,8 @@ fn check_account(text: &str) -> Result<(), AccountError> {
 
 /// The parts of a text of an account name's shape; the names in it are as they come.
 fn split(text: &str) -> Result<AccountParts<'_>, String> {
-    let mut fields = text.split('/');
+    // For parts this short, an array of characters is found faster than a single one.
+    let mut fields = text.split(['/']);
     let mut next = |name: &str| fields.next().ok_or_else(|| format!("{name} is missing"));
     let environment = match next("the environment")? {
         "live" => Environment::Live,

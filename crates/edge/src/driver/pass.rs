@@ -169,19 +169,20 @@ impl Driver {
         let reserved: Vec<_> = active.quotas.iter().filter(is_reserved).cloned().collect();
         self.lessee.observe_active(now, since, &mut active.quotas);
         active.quotas.extend(reserved);
-        let sharer = &self.rates.sharer;
-        let cells = active
-            .shares
-            .iter()
-            .filter_map(|id| Some((id, sharer.cell(id)?)));
-        let cells: Vec<_> = cells.collect();
-        self.estimates.observe_permits(cells.iter().copied());
-        let debtors = cells.iter().filter(|(_, cell)| cell.debt() > 0);
-        let debtors: Vec<_> = debtors.map(|(account, _)| (*account).clone()).collect();
-        self.rates
-            .sharer
-            .observe_active(now, since, &mut active.shares);
-        for account in debtors {
+        // Debts and permits are rare, so the cells of plain rates are not looked up a second time.
+        let mut special = Vec::new();
+        let sharer = &mut self.rates.sharer;
+        sharer.observe_active(now, since, &mut active.shares, |account, cell| {
+            if cell.is_of_permits() || cell.debt() > 0 {
+                special.push((account.clone(), cell.clone()));
+            }
+        });
+        let cells = special.iter().map(|(account, cell)| (account, cell));
+        self.estimates.observe_permits(cells);
+        let debtors = special
+            .into_iter()
+            .filter(|(_, cell)| !cell.is_of_permits());
+        for (account, _) in debtors {
             self.rates.repay(now, &account, Vec::new());
             active.shares.insert(account);
         }
@@ -227,14 +228,11 @@ mod tests {
     /// The units of quotas and of meters that the reporter has.
     fn collected(driver: &Driver) -> (u64, u64) {
         let reporter = driver.reports.reporter.as_ref().unwrap();
-        let Some(JournalRecord::Checkpoint(checkpoint)) = reporter.checkpoint() else {
+        let Some(JournalRecord::Checkpoint { spent, usage, .. }) = reporter.checkpoint() else {
             return (0, 0);
         };
-        let spent = checkpoint.spent.iter().map(|line| line.leased).sum();
-        (
-            spent,
-            checkpoint.usage.iter().map(|(_, line)| line.units).sum(),
-        )
+        let spent = spent.iter().map(|line| line.leased).sum();
+        (spent, usage.iter().map(|line| line.units).sum())
     }
 
     #[test]

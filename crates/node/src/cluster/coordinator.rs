@@ -28,6 +28,9 @@ use tollgate_wire::codec;
 
 /// How often the leader looks around.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(25);
+
+/// A follower only keeps track of ledger time, and is woken at once when it becomes the leader.
+const FOLLOWER_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the coordinator waits for a round of proposals before it may start another. The earlier
 /// proposals are not canceled, because with a slow log the leader would then never get a reply.
 pub const ROUND_DEADLINE: Duration = Duration::from_millis(500);
@@ -240,6 +243,9 @@ impl Coordinator {
         let mut rounds = FuturesUnordered::new();
         let mut begun = Instant::now();
         loop {
+            if !standing.borrow().is_leader {
+                look.reset_after(FOLLOWER_LOOK_INTERVAL);
+            }
             tokio::select! {
                 _ = look.tick() => {}
                 changed = standing.changed() => if changed.is_err() { return },
@@ -247,6 +253,7 @@ impl Coordinator {
                 () = self.fatal.stopping() => return,
             }
             let seen = standing.borrow_and_update().clone();
+            look.reset();
             // The next iteration sees the result of this round. A slow round is not waited for,
             // because another node may fail meanwhile. Repeating a proposal is harmless, because
             // the epochs it expects have passed.

@@ -65,6 +65,8 @@ pub(super) struct Book {
     closed: BTreeMap<Boot, Closed>,
     /// When units last moved; an idle pool is returned.
     pub(super) moved_at: Mono,
+    /// When it is next looked after, if that is scheduled.
+    pub(super) care_at: Option<Mono>,
 }
 
 /// What was granted to one edge boot under one `lease_no`.

@@ -43,6 +43,7 @@ impl Issuer {
         let Some(book) = slot_book.accounts.get_mut(account) else {
             return;
         };
+        self.rounds.cancel_look(account, book);
         self.counts.looked_at = self
             .counts
             .looked_at
@@ -72,18 +73,17 @@ impl Issuer {
             });
         }
         book.forget_boots(fenced);
-        for (_, row) in book
-            .rows
-            .iter()
-            .filter(|(boot, _)| !connected.contains(boot))
-        {
-            self.rounds.look_by(row.asked_at.plus_ms(ROW_SILENT_MS));
+        let rows = book.rows.iter();
+        let silent = rows.filter(|(boot, _)| !connected.contains(boot));
+        if let Some(asked_at) = silent.map(|(_, row)| row.asked_at).min() {
+            self.rounds
+                .look_by(asked_at.plus_ms(ROW_SILENT_MS), account, book);
         }
         let is_unused = book.is_unused();
         let returns_at = self.pool_returns_at(ledger, account);
         match returns_at {
             Some(at) if at <= now => drop(self.idle_pools.insert(account.clone())),
-            Some(at) => self.rounds.look_by(at),
+            Some(at) => self.look_by(at, account),
             None => {}
         }
         match self.slots.get_mut(&slot) {
@@ -94,6 +94,14 @@ impl Issuer {
             _ => self.rounds.note_in_use(ledger, account),
         }
         self.note_busy(slot, account);
+    }
+
+    /// Schedules a look at an account for `at`, unless one is due earlier.
+    pub(super) fn look_by(&mut self, at: Mono, account: &AccountId) {
+        let slot_book = self.slots.get_mut(&account.slot());
+        if let Some(book) = slot_book.and_then(|slot_book| slot_book.accounts.get_mut(account)) {
+            self.rounds.look_by(at, account, book);
+        }
     }
 
     /// When the part of a pool beyond the reserve is to be returned. Returns `None` if there is no
@@ -156,7 +164,7 @@ impl Issuer {
             let slot = account.slot();
             let returns_at = self.pool_returns_at(ledger, &account);
             // A later look lays the book to rest, or finds that its pool is in use again.
-            self.rounds.look_by(now.plus_ms(RETURN_EVERY_MS));
+            self.look_by(now.plus_ms(RETURN_EVERY_MS), &account);
             if returns_at.is_some_and(|at| at <= now) && self.trim_pool(now, ledger, &account) {
                 self.propose(slot, &account);
                 self.note_busy(slot, &account);

@@ -1,9 +1,8 @@
 //! [`Rounds`] chooses the next batch of books for the maintenance that `care.rs` performs.
 //!
-//! A round visits either all active books or all idle ones, a batch at a time. It begins only if it
-//! can find work. For both kinds, that is when a window is over or a boot was fenced. Active books
-//! also need one when a pool or a row may have become idle, and idle books when their reserves are to
-//! be returned.
+//! A book that was used gets a look of its own some time later. A round visits either all active books
+//! or all idle ones, a batch at a time. It begins only if it can find work, which is when a window is
+//! over, a boot was fenced or an edge has disconnected.
 
 use super::SlotBook;
 use super::book::Book;
@@ -31,10 +30,10 @@ type Last = Option<(Slot, AccountId)>;
 #[derive(Default)]
 pub(super) struct Rounds {
     in_use: Round,
-    /// When an active book next needs a look, if one does.
-    in_use_due: Option<Mono>,
-    /// The books that became unused. They are laid to rest without a round.
-    unused: BTreeSet<AccountId>,
+    /// True if an edge has disconnected since the last round over the active books began.
+    in_use_due: bool,
+    /// The books that need a look of their own, by the time in [`Book::care_at`].
+    looks: BTreeSet<(Mono, AccountId)>,
     at_rest: Round,
     /// See [`REST_SLICE`].
     found_at_rest: bool,
@@ -84,20 +83,25 @@ impl Rounds {
         self.in_use.note_window(ledger, account);
     }
 
-    /// Schedules a look at a book that has become unused.
-    pub(super) fn note_unused(&mut self, account: &AccountId) {
-        self.unused.insert(account.clone());
+    /// Schedules a look at a book for `at`, unless one is due earlier.
+    pub(super) fn look_by(&mut self, at: Mono, account: &AccountId, book: &mut Book) {
+        if book.care_at.is_none_or(|due| at < due) {
+            self.cancel_look(account, book);
+            book.care_at = Some(at);
+            self.looks.insert((at, account.clone()));
+        }
     }
 
-    /// Schedules a round over the active books for `at`, unless one is due earlier.
-    pub(super) fn look_by(&mut self, at: Mono) {
-        self.in_use_due = Some(self.in_use_due.map_or(at, |due| due.min(at)));
+    pub(super) fn cancel_look(&mut self, account: &AccountId, book: &mut Book) {
+        if let Some(at) = book.care_at.take() {
+            self.looks.remove(&(at, account.clone()));
+        }
     }
 
     /// Schedules the rounds after an edge has disconnected. Its rows may become silent, and reserves
     /// are returned if it was the last edge.
     pub(super) fn note_disconnected(&mut self, was_last: bool) {
-        self.look_by(Mono(0));
+        self.in_use_due = true;
         self.reserves_due |= was_last;
     }
 
@@ -108,17 +112,21 @@ impl Rounds {
         slots: &BTreeMap<Slot, SlotBook>,
         ledger: &Ledger,
     ) -> Vec<AccountId> {
-        let unused = std::iter::from_fn(|| self.unused.pop_first());
-        let mut next: Vec<_> = unused.take(CARE_SLICE).collect();
+        let mut next = Vec::new();
+        while next.len() < CARE_SLICE && self.looks.first().is_some_and(|(at, _)| *at <= now) {
+            next.extend(self.looks.pop_first().map(|(_, account)| account));
+        }
         let round = &mut self.in_use;
-        if round.begin(ledger, self.in_use_due.is_some_and(|at| at <= now)) {
-            self.in_use_due = None;
+        if round.begin(ledger, self.in_use_due) {
+            self.in_use_due = false;
         } else if round.last.is_none() {
             return next;
         }
         let slice = CARE_SLICE.saturating_sub(next.len());
         let take = |account: &AccountId, _: &Book| next.push(account.clone());
         visit_slice(slots, Books::in_use, &mut round.last, slice, take);
+        next.sort_unstable();
+        next.dedup();
         next
     }
 

@@ -52,7 +52,8 @@ impl Issuer {
         let Some(book) = slot_book.accounts.get_mut(account) else {
             return;
         };
-        self.rounds.look_by(now.plus_ms(POOL_IDLE_MS));
+        self.rounds
+            .look_by(now.plus_ms(POOL_IDLE_MS), account, book);
         let stored = ledger.account(account).copied().unwrap_or_default();
         if stored.epoch == epoch {
             // Within its own epoch the replica's total counts as an answer: a late duplicate of a
@@ -115,7 +116,7 @@ impl Issuer {
             .book_of(slot, account)
             .is_some_and(|book| book.is_unused())
         {
-            self.rounds.note_unused(account);
+            self.look_by(now, account);
         }
         self.note_busy(slot, account);
     }

@@ -29,8 +29,14 @@ impl<C: Cell> Sharer<C> {
 
     /// Works like [`Self::observe`] for the accounts in `active` only, and removes those from it that
     /// have nothing to measure any more. `active` must contain every account that was used after
-    /// `since`, which is the time of the previous observation.
-    pub fn observe_active(&mut self, now: Mono, since: Mono, active: &mut BTreeSet<AccountId>) {
+    /// `since`, which is the time of the previous observation. `visit` is called with each of their cells.
+    pub fn observe_active(
+        &mut self,
+        now: Mono,
+        since: Mono,
+        active: &mut BTreeSet<AccountId>,
+        mut visit: impl FnMut(&AccountId, &C),
+    ) {
         let is_tick = self.take_tick(now);
         active.retain(|account| {
             let state = self.slots.get_mut(&account.slot());
@@ -43,6 +49,7 @@ impl<C: Cell> Sharer<C> {
             if row.observe(now, is_tick) {
                 self.unsaid.insert(account.clone());
             }
+            visit(account, &row.cell);
             !row.is_still()
         });
     }
