@@ -334,7 +334,8 @@ impl Catalog {
     }
 
     /// Customers whose principals or limits may differ from what they were at `since`, at most
-    /// [`CHANGED_CUSTOMERS_MAX`]; `None` when that cannot be told: then all may.
+    /// [`CHANGED_CUSTOMERS_MAX`]; `None` when that cannot be told: then all may. A customer need not
+    /// be named for the change that created it.
     #[must_use]
     pub fn customers_changed_since(&self, since: Revision) -> Option<Vec<Name>> {
         if since.incarnation != self.revision().incarnation {

@@ -733,7 +733,7 @@ fn an_edge_learns_whose_principals_changed() {
                 .join(" ")
         })
     };
-    assert_eq!(since(&book, first).as_deref(), Some("acme other"));
+    assert_eq!(since(&book, first).as_deref(), Some("acme"), "other is new");
     assert_eq!(since(&book, second).as_deref(), Some("acme"));
     assert_eq!(since(&book, third).as_deref(), Some(""));
     book.apply(&[plan("pro", &[limit("calls", Per::Customer, 2000)])]);
@@ -764,6 +764,7 @@ fn an_edge_learns_whose_principals_changed() {
 #[test]
 fn changes_of_one_log_entry_have_a_revision_each() {
     let mut book = acme();
+    book.apply(&[customer("other")]);
     let before = book.revision();
     let admin = |change| Command::Admin(Box::new(change));
     let entry = Entry {
@@ -804,6 +805,20 @@ fn changes_of_one_log_entry_have_a_revision_each() {
     late.base_revision = Some(made[1]);
     assert!(matches!(book.admin(&late), AdminReply::Done { .. }));
     assert!(book.revision() > made[1]);
+}
+
+#[test]
+fn an_import_of_new_customers_outdates_nobody() {
+    let mut book = acme();
+    let before = book.revision();
+    for step in 0..20 {
+        let ids = (0..100).map(|n| format!("new-{step}-{n}"));
+        let items = ids.flat_map(|id| [customer(&id), license(&id, &id, "pro")]);
+        let reply = book.apply(&items.collect::<Vec<_>>());
+        assert!(matches!(reply, AdminReply::Done { changed: 200, .. }));
+    }
+    let changed = book.ledger.catalog().customers_changed_since(before);
+    assert_eq!(changed, Some(vec![]));
 }
 
 #[test]

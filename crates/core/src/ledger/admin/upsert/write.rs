@@ -34,6 +34,7 @@ pub(super) fn write(ledger: &mut Ledger, command: &AdminCommand, items: &[Item])
         affects_all: false,
         plans: BTreeMap::new(),
         customers: BTreeSet::new(),
+        new_customers: Vec::new(),
         calendars: BTreeMap::new(),
         moved: BTreeSet::new(),
         routes: None,
@@ -71,6 +72,8 @@ struct Writer<'a> {
     plans: BTreeMap<Name, u32>,
     /// Customers touched otherwise.
     customers: BTreeSet<Name>,
+    /// Customers that the change creates.
+    new_customers: Vec<Name>,
     /// What customers stated before of their calendars, and since when.
     calendars: BTreeMap<Name, (StatedCalendar, Changed)>,
     /// Customers with another calendar, their own or a license's.
@@ -252,6 +255,7 @@ impl<'a> Writer<'a> {
         if before.is_none() {
             let index = self.ledger.index();
             self.ledger.created.customers.note(&customer.id, index);
+            self.new_customers.push(customer.id.clone());
         }
         let resource = format!("customer/{}", customer.id);
         self.state(before, Some(labeled(json!(customer), &labels)), resource);
@@ -392,6 +396,11 @@ impl<'a> Writer<'a> {
         if self.affects_all {
             catalog.changed_for_all(self.revision.index);
         } else {
+            // No edge holds anything outdated of a new customer. If an import named them all, they
+            // would be too many, and edges would fetch every caller again after every few steps.
+            for customer in &self.new_customers {
+                self.customers.remove(customer);
+            }
             catalog.customers_on(self.plans.keys(), &mut self.customers);
             catalog.changed(self.revision.index, self.customers);
         }
