@@ -11,8 +11,8 @@ use tollgate_core::credential::{self, Composed, RANDOM_BYTES};
 use tollgate_core::hex;
 use tollgate_core::ids::Slot;
 
-/// With a license and a key each, they are more records than one change request holds.
-const CUSTOMERS: usize = 6000;
+/// Their metadata makes the file and its export large, which costs less time than more records would.
+const CUSTOMERS: usize = 1500;
 
 const PLAN: &str = r#"
 [[plan]]
@@ -75,7 +75,7 @@ fn key_of(customer: usize) -> Composed {
 
 /// Each key comes before its license and its customer, and the plan comes last.
 fn customers(count: usize) -> String {
-    let mut text = String::new();
+    let (mut text, note) = (String::new(), "x".repeat(400));
     for n in 0..count {
         let key = key_of(n);
         let hash = hex::encode(&credential::parse(&key.text).unwrap().secret_sha256());
@@ -83,7 +83,8 @@ fn customers(count: usize) -> String {
             text,
             "[[key]]\nid = \"{}\"\nlicense = \"l-{n}\"\nsecret_sha256 = \"{hash}\"\n\n\
              [[license]]\nid = \"l-{n}\"\ncustomer = \"c-{n}\"\nplan = \"bulk\"\n\n\
-             [[customer]]\nid = \"c-{n}\"\nname = \"Customer number {n} of the large catalog\"\n\n",
+             [[customer]]\nid = \"c-{n}\"\nname = \"Customer number {n} of the large catalog\"\n\
+             metadata = {{ a = \"{note}\", b = \"{note}\", c = \"{note}\" }}\n\n",
             key.key
         )
         .unwrap();
@@ -138,7 +139,7 @@ fn a_large_file_is_validated_whole_and_applied_in_steps() {
     let mut cluster = start();
     cluster.start_edge();
     let file = customers(CUSTOMERS);
-    assert!(file.len() > 1_500_000);
+    assert!(file.len() > 2_000_000);
     changed(&cluster, &customers(1), "");
 
     let before = export(&cluster, "export");
@@ -186,8 +187,11 @@ fn a_large_file_is_validated_whole_and_applied_in_steps() {
     assert_eq!(repeat["unchanged"], 3 * CUSTOMERS + 1);
 
     // A few changes in a large file are one change request, and too many are refused.
-    text(&cluster, "change policy --require customers --reason test");
-    let few = file.replace("number 5999 of", "number 5999 in");
+    text(
+        &cluster,
+        "change policy --require customers --reason test --idempotency-key policy",
+    );
+    let few = file.replace("number 1499 of", "number 1499 in");
     let few = few.replace("1_000_000", "2_000_000");
     let pending = apply(&cluster, "few.toml", &few, "").json(Exit::Pending);
     let shown = until("the change request", || {
@@ -195,11 +199,11 @@ fn a_large_file_is_validated_whole_and_applied_in_steps() {
         (said.exit() == Exit::Ok).then(|| said.out())
     });
     assert!(
-        shown.contains("customer/c-5999") && shown.contains("plan/bulk"),
+        shown.contains("customer/c-1499") && shown.contains("plan/bulk"),
         "{shown}"
     );
-    let many = file.replace("large catalog", "list");
-    let many = many.replace("plan = \"bulk\"", "plan = \"bulk\"\nstatus = \"suspended\"");
+    let many = (0..10_001).map(|n| format!("[[customer]]\nid = \"more-{n}\"\n"));
+    let many = file.clone() + &many.collect::<String>();
     apply(&cluster, "many.toml", &many, "").fails(Exit::Usage, &["needs approval", "10,000"]);
     assert_eq!(changed(&cluster, &file, "--dry-run"), 0);
 }
@@ -217,9 +221,9 @@ fn an_export_applies_to_its_own_cluster_and_to_an_empty_one() {
     changed(&cluster, pinned, "");
     changed(&cluster, &PLAN.replace("bulk-calls", "other-calls"), "");
     for options in [
-        "--scopes read --expires 90d",
-        "--signing hmac-sha256",
-        "--environment test",
+        "--idempotency-key a --scopes read --expires 90d",
+        "--idempotency-key b --signing hmac-sha256",
+        "--idempotency-key c --environment test",
     ] {
         text(
             &cluster,
