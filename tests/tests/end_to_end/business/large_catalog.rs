@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use std::fmt::Write;
 use std::fs;
 use std::thread;
+use std::time::Duration;
 use tollgate_core::account::Environment;
 use tollgate_core::credential::{self, Composed, RANDOM_BYTES};
 use tollgate_core::hex;
@@ -128,7 +129,7 @@ fn export(cluster: &Cluster, line: &str) -> String {
 }
 
 fn wait_until_allowed(cluster: &Cluster, customer: usize) {
-    let body = json!({ "key": key_of(customer).text }).to_string();
+    let body = json!({ "credential": key_of(customer).text }).to_string();
     until("an allowed check", || {
         post(&cluster.edge_address(), "/v1/check", &body).filter(|(status, _)| *status == 200)
     });
@@ -172,11 +173,14 @@ fn a_large_file_is_validated_whole_and_applied_in_steps() {
             Some(crate::process::run(&dir, &words, &[])).filter(|it| it.exit() != Exit::Unavailable)
         })
     });
-    until("the first step", || {
+    let has_begun = || {
         let said = cluster.admin(&["key", "list", "--license", "l-1"]);
-        let has_key = said.exit() == Exit::Ok && said.out().contains(key_of(1).key.as_str());
-        (has_key || applying.is_finished()).then_some(())
-    });
+        said.exit() == Exit::Ok && said.out().contains(key_of(1).key.as_str())
+    };
+    // This needs no deadline, because the command gives up by itself if it gets no answers.
+    while !applying.is_finished() && !has_begun() {
+        thread::sleep(Duration::from_millis(100));
+    }
     cluster.lose_node();
     wait_until_allowed(&cluster, 0);
     let applied = applying.join().unwrap();
