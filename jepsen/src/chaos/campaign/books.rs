@@ -82,12 +82,15 @@ pub(super) async fn close(bed: &Testbed, seed: u64, keys: usize) -> Result<Books
 }
 
 /// Runs a command that checks something, and repeats it while the cluster is unavailable. If the
-/// check passes, the result is the last line of the output.
+/// check passes, the result is the first sentence of the output.
 async fn verify(bed: &Testbed, args: &[&str]) -> Result<Result<String, String>, Failure> {
     until(
         &format!("`tollgate {}` gets an answer", args.join(" ")),
         async || match bed.command(args).await {
-            Ok(output) => Ok(Ok(output.lines().last().unwrap_or_default().to_owned())),
+            Ok(output) => {
+                let sentence = output.lines().find(|line| line.ends_with('.'));
+                Ok(Ok(sentence.unwrap_or_default().to_owned()))
+            }
             Err((Some(code), output)) if code != Exit::Unavailable as i32 => Ok(Err(output)),
             Err((_, output)) => Err(output),
         },

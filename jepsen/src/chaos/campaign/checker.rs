@@ -11,9 +11,8 @@ use super::evidence::{Evidence, Request, What};
 use crate::chaos::history::Outcome;
 use tollgate::chaos::report::Property;
 
-/// A killed edge may lose the usage of this many microseconds: its `journal_interval` of one
-/// second, and two more because the journal can be late on a busy machine.
-const KILL_LOSES_US: u64 = 3_000_000;
+/// A killed edge may lose the usage of its last `journal_interval`.
+const KILL_LOSES_US: u64 = 1_000_000;
 
 /// How far ledger time may be ahead of the true time. The smallest clock jump is much larger.
 const TIME_AHEAD_MS_MAX: u64 = 30_000;

@@ -66,7 +66,7 @@ pub struct Change {
 pub struct EdgeKill {
     /// The edge, from 1.
     pub edge: u64,
-    /// A time before the signal was sent.
+    /// A time before the signal was sent, after which the journal was seen to be written.
     pub before_us: u64,
     /// A time after the process was gone.
     pub after_us: u64,

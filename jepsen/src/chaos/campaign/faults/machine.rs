@@ -14,9 +14,38 @@ use tollgate::output::Failure;
 /// The exit codes of a node after a failed sync and after a failed write.
 const STORAGE_EXITS: [i32; 2] = [74, 75];
 
+/// After this many writes, a journal holds the usage that was waiting before the first of them.
+const JOURNAL_WRITES: usize = 4;
+
+/// The longest wait for those writes. An edge without usage makes none.
+const JOURNAL_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Waits until an edge has written its journal a few times. A journal can be many seconds late on a
+/// busy machine, and a kill would then lose more than `journal_interval` through no fault of the edge.
+async fn let_journal_catch_up(bed: &Testbed, edge: Name) {
+    let journal = bed.dir.join(format!("data/{edge}.journal"));
+    let modified = || {
+        std::fs::metadata(&journal)
+            .and_then(|file| file.modified())
+            .ok()
+    };
+    let writes = async {
+        for _ in 0..JOURNAL_WRITES {
+            let before = modified();
+            while modified() == before {
+                sleep(Duration::from_millis(200)).await;
+            }
+        }
+    };
+    drop(tokio::time::timeout(JOURNAL_WAIT_MAX, writes).await);
+}
+
 /// Kills the processes at the same time, and confirms that the signal ended them.
 pub(super) async fn kill_all(bed: &Testbed, names: &[Name]) -> Result<(), Failure> {
     let before_us = bed.now_us();
+    for edge in names.iter().filter(|name| matches!(name, Name::Edge(_))) {
+        let_journal_catch_up(bed, *edge).await;
+    }
     let statuses = try_join_all(names.iter().map(|name| bed.end(*name, Signal::KILL))).await?;
     for (name, status) in names.iter().zip(statuses) {
         if status.signal() != Some(Signal::KILL.as_raw()) {

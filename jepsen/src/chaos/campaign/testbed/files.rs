@@ -42,7 +42,8 @@ pub(crate) fn certificates(
     tollgate::commands::certs::make(&certs).map(drop)
 }
 
-/// A node's file. Snapshots are frequent, so that new and lagging nodes need them.
+/// A node's file. Snapshots are frequent, so that new and lagging nodes need them. Elections are
+/// slower than by default, because a busy machine could otherwise not keep a leader.
 pub(super) fn node(id: u64, listen: NodeAddresses, members: &[(u64, SocketAddr)]) -> String {
     let NodeAddresses {
         quic,
@@ -56,7 +57,7 @@ data_dir = "data/node-{id}"
 listen = {{ quic = "{quic}", admin = "{admin}", metrics = "{metrics}" }}
 tls = {{ ca = "tls/ca.pem", certificate = "tls/node-{id}.pem", key = "tls/node-{id}.key" }}
 pepper = {{ file = "tls/pepper" }}
-raft = {{ snapshot_entries = 2000 }}
+raft = {{ snapshot_entries = 2000, heartbeat = "200ms", election_min = "1s", election_max = "2s" }}
 "#
     );
     for (id, address) in members {
