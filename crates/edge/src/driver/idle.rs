@@ -476,12 +476,14 @@ mod tests {
                 let info = endless(&format!("customer-{number}"), &format!("{number:016x}"));
                 driver.add(NOW, hash(number), &info);
             }
+            drop(driver.registry.take_changed());
         });
         let freed = in_all(&mut || {
             for _ in 0..=CALLERS.div_ceil(DEACTIVATIONS_MAX as u64) {
                 driver.deactivate_idle(NOW.plus_ms(IDLE_EMPTY_MS));
             }
             // A caller's usage is collected before its cells are dropped.
+            drop(driver.registry.take_changed());
             for _ in 0..2 {
                 driver.registry.collect(NOW, &driver.cache.counts, |_| {});
                 driver.let_go(NOW);
