@@ -139,6 +139,9 @@ pub struct Reporter {
     unreported: Unreported,
     open_since: Option<Mono>,
     pause_ms: u64,
+    /// True if an acknowledgement came since the last poll, and the time of the poll after the last one.
+    was_answered: bool,
+    answered_at: Mono,
 }
 
 impl Reporter {
@@ -154,6 +157,8 @@ impl Reporter {
             unreported: Unreported::default(),
             open_since: None,
             pause_ms: REPEAT_MS,
+            was_answered: false,
+            answered_at: Mono(0),
         }
     }
 
@@ -415,8 +420,13 @@ impl Reporter {
     /// The next report to send: written, and not sent yet or not answered for too long. In order.
     pub fn poll_send(&mut self, now: Mono) -> Option<Report> {
         let pause = self.pause_ms;
-        let first = self.sealed.front()?;
-        if first.sent_at.is_some_and(|at| now.since_ms(at) >= pause) {
+        if std::mem::take(&mut self.was_answered) {
+            self.answered_at = now;
+        }
+        // A node that answers is still working through earlier messages, and copies would only queue
+        // up behind them.
+        let sent_at = self.sealed.front()?.sent_at;
+        if sent_at.is_some_and(|at| now.since_ms(at.max(self.answered_at)) >= pause) {
             // The oldest got no answer: it and all after it go out again.
             self.pause_ms = pause.saturating_mul(2).min(REPEAT_MS_MAX);
             for sealed in &mut self.sealed {
@@ -451,13 +461,17 @@ impl Reporter {
         }
         match answer.reply {
             ReportReply::Settled { last_seq } => {
-                self.pause_ms = REPEAT_MS;
+                self.was_answered = true;
                 while self
                     .sealed
                     .front()
                     .is_some_and(|first| first.report.seq <= last_seq)
                 {
                     self.sealed.pop_front();
+                }
+                // While reports are waiting, the node is as slow as the longer pause says.
+                if self.sealed.is_empty() {
+                    self.pause_ms = REPEAT_MS;
                 }
                 (last_seq > self.last_seq).then_some(Event::LedgerAhead)
             }

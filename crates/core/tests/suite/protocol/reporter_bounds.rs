@@ -198,3 +198,38 @@ fn what_a_journal_lost_with_its_tail_is_what_was_used_since_the_last_checkpoint(
         assert_eq!(usage.values().sum::<Units>(), ACTIVE);
     }
 }
+
+/// A node reads an edge's reports in order and commits each, also if it is a copy.
+#[test]
+fn copies_of_reports_do_not_keep_a_slow_cluster_from_catching_up() {
+    const STALL_MS: u64 = 10_000;
+    for commit_ms in [100, 400, 700] {
+        let (session, boot) = (SessionId(1), Boot(2));
+        let mut reporter = Reporter::new(session, boot, false);
+        let (mut stream, mut last_seq) = (VecDeque::new(), Seq(0));
+        for ms in (0..300_000).step_by(50) {
+            if ms % SPACING_MS == 0 {
+                reporter.add_usage(Mono(ms), &usage_line(0));
+                reporter.seal();
+            }
+            stream.extend(std::iter::from_fn(|| reporter.poll_send(Mono(ms))));
+            if ms >= STALL_MS
+                && ms % commit_ms == 0
+                && let Some(report) = stream.pop_front()
+            {
+                last_seq = last_seq.max(report.seq);
+                let reply = ReportReply::Settled { last_seq };
+                reporter.handle_answer(&SessionAnswer {
+                    session,
+                    boot,
+                    reply,
+                });
+            }
+        }
+        let behind = (stream.len(), reporter.unacknowledged());
+        assert!(
+            behind.0 <= 2 && behind.1 <= 2,
+            "{behind:?} at {commit_ms} ms"
+        );
+    }
+}
