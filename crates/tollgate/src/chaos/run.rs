@@ -14,16 +14,19 @@ use super::report::text::{moment, span};
 use super::report::{Fault, Recovery, Report};
 use super::schedule::Step;
 use crate::admin::client::{AdminClient, Patience};
-use crate::admin::responses::ClusterStatus;
 use crate::cli::args::Chaos;
 use crate::cli::host::HostPort;
 use crate::cli::output::{Exit, Failure, note};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_api::catalog::Route;
+use tollgate_api::cluster::NodeStatus;
 use tollgate_core::audit::Head;
+
+const STATUS: &str = "/admin/v1/status";
 
 /// Usage counts as completely reported once the ledger's total has not changed for this long.
 const USAGE_SETTLES: Duration = Duration::from_secs(5);
@@ -43,10 +46,19 @@ impl Target {
         let admin = AdminClient::from_args(&args.admin).await?;
         catalog::check_access(&admin).await?;
         let (mut nodes, mut edges) = (Vec::new(), Vec::new());
+        let (mut voters, mut named) = (BTreeSet::new(), BTreeSet::new());
         for host in &args.admin.addr {
             let node = admin.at_host(host).await?;
-            ClusterStatus::read(&node).await?;
+            let status: NodeStatus = node.get(STATUS).await?;
+            named.insert(status.node);
+            voters.extend(status.voters);
             nodes.push((host.clone(), node));
+        }
+        if let Some(missing) = voters.difference(&named).next() {
+            return Err(Failure::usage(format!(
+                "--addr must name every node, and node {missing} is missing. The run could not see \
+                 whether that node has recovered, and the next fault could cost the majority"
+            )));
         }
         for host in &args.edge {
             edges.push(Edge::find(host).await?);
@@ -328,8 +340,9 @@ impl Run<'_> {
         for (host, node) in &self.nodes {
             *obstacle = format!("the node at {host} did not answer.");
             loop {
-                match ClusterStatus::read(node).await {
-                    Ok(status) if status.all_owned_without(&[]) => break,
+                match node.get::<NodeStatus>(STATUS).await {
+                    // A node that is cut off still names its last leader, but is not confirmed.
+                    Ok(status) if status.confirmed_age_ms.is_some() && status.unowned == 0 => break,
                     Ok(_) => *obstacle = format!("the node at {host} lacked a leader or issuers."),
                     Err(failure) => *obstacle = failure.message,
                 }

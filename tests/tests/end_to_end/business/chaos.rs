@@ -235,6 +235,10 @@ fn the_stop_command_always_runs_and_roles_and_approvals_are_respected() {
     let customers = admin(&cluster, "customer list");
     let schedule = chaos(&cluster, &hooks, "--dry-run").json(Exit::Ok);
     assert_eq!(schedule["faults"][0]["name"], "f");
+    let line = command_line(&cluster, &hooks, "");
+    let line = line.replace(&format!(",{}", cluster.admin_address(3)), "");
+    let words = Vec::from_iter(line.split_whitespace());
+    run(&cluster.dir(), &words, &[]).fails(Exit::Usage, &["node 3 is missing"]);
     let certs = [
         "certs",
         "--dir",
