@@ -98,16 +98,18 @@ fn meter_event(
     unconfirmed_since: Option<LedgerTime>,
     now: LedgerTime,
 ) -> Plan {
+    let stripe_id = stripe_id.filter(|id| !id.is_empty());
+    // A record that is not sent cannot be billed twice, so an earlier attempt does not matter.
+    if stripe_id.is_none() && settings.skip_unmapped == Some(true) {
+        return Plan::Skip;
+    }
     if let Some(since) = unconfirmed_since.filter(|at| now.since_ms(*at) >= STRIPE_REPEAT_MS) {
         return Plan::Reject(format!(
             "Stripe may have accepted this record at {since}, and would no longer recognize a \
              duplicate. Look in Stripe, then discard the record if it is there, or else retry it"
         ));
     }
-    let Some(stripe_id) = stripe_id.filter(|id| !id.is_empty()) else {
-        if settings.skip_unmapped == Some(true) {
-            return Plan::Skip;
-        }
+    let Some(stripe_id) = stripe_id else {
         let field = customer_field(settings);
         return Plan::Reject(format!("the customer's metadata has no `{field}`"));
     };
@@ -170,5 +172,13 @@ mod tests {
         assert_eq!(plan(Some("cus_1"), None, 1 + 35 * 24), form);
         assert!(plan(Some("cus_1"), None, 2 + 35 * 24).contains("35 days"));
         assert!(plan(None, None, 2).contains("`stripe_customer_id`"));
+
+        // After a restore, every record that the backup had not delivered counts as attempted.
+        let settings = Settings {
+            skip_unmapped: Some(true),
+            ..Settings::default()
+        };
+        let unmapped = meter_event(&settings, &record, None, Some(at(2)), at(25));
+        assert!(matches!(unmapped, Plan::Skip));
     }
 }
