@@ -314,7 +314,7 @@ fn a_survivor_gives_a_backup_and_stays_out_of_the_restored_cluster() {
     done(&cluster, save);
     let compared = done(&cluster, "backup inspect last.backup --compare data/node-1");
     assert!(
-        compared["loss"]["compared"]["units"].as_u64() > Some(0),
+        compared["loss"]["compared"]["units"]["requests"].as_u64() > Some(0),
         "{compared}"
     );
     destroy(&cluster, 1);

@@ -3,21 +3,49 @@
 use super::{BackupError, blank, verify};
 use crate::machine::{SharedLedger, decode_audit, decode_record};
 use crate::storage::backup::{Part, Reader, Stopped};
+use std::collections::BTreeMap;
 use std::path::Path;
+use tollgate_core::account::{Environment, Name};
 use tollgate_core::audit::AuditEntry;
 use tollgate_core::ids::Units;
-use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::ledger::records::{Record, RecordKey, UsageKey};
 use tollgate_core::time::LedgerTime;
 
 /// What a later state has that the backup lacks.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Newer {
     /// The ledger time of the later state.
     pub time: LedgerTime,
-    /// The units that were settled since the backup, summed over all quota accounts.
-    pub units: Units,
-    /// The number of accounts in which units were settled since the backup.
-    pub accounts: u64,
+    /// The live usage that was recorded since the backup, by meter.
+    pub units: BTreeMap<String, Units>,
+}
+
+/// Live usage by meter and day. A ledger merges the hours of old days and deletes older days, so two
+/// ledgers can be compared only day by day.
+#[derive(Default)]
+struct Days(BTreeMap<(Name, u64), Units>);
+
+impl Days {
+    fn add(&mut self, key: &UsageKey, units: Units) {
+        if key.environment == Environment::Live {
+            let day = (key.meter.clone(), key.hour / 24);
+            let sum = self.0.entry(day).or_default();
+            *sum = sum.saturating_add(units);
+        }
+    }
+
+    /// The units of each meter that `earlier` lacks.
+    fn beyond(&self, earlier: &Self) -> BTreeMap<String, Units> {
+        let mut meters = BTreeMap::new();
+        for (day, units) in &self.0 {
+            let more = units.saturating_sub(earlier.0.get(day).copied().unwrap_or(0));
+            if more > 0 {
+                let sum: &mut Units = meters.entry(day.0.to_string()).or_default();
+                *sum = sum.saturating_add(more);
+            }
+        }
+        meters
+    }
 }
 
 /// Reads a later backup or a stopped data directory, and passes its whole audit log to `audit`.
@@ -30,7 +58,7 @@ pub fn read_newer(
     backup: &SharedLedger,
     audit: &mut dyn FnMut(AuditEntry),
 ) -> Result<Option<Newer>, BackupError> {
-    let mut newer = Newer::default();
+    let (mut time, mut days) = (LedgerTime::default(), Days::default());
     let unreadable = |what: &str| {
         BackupError::Refused(format!("{}: this build cannot read {what}", path.display()))
     };
@@ -41,12 +69,8 @@ pub fn read_newer(
             }
             Part::State(key, content) => {
                 match decode_record((key, content)).map_err(|_| unreadable("a record"))? {
-                    (_, Record::Meta(meta)) => newer.time = meta.time,
-                    (RecordKey::Account(account), Record::Account(row)) => {
-                        let more = row.settled.saturating_sub(backup.read().settled(&account));
-                        newer.units = newer.units.saturating_add(more);
-                        newer.accounts += u64::from(more > 0);
-                    }
+                    (_, Record::Meta(meta)) => time = meta.time,
+                    (RecordKey::Usage(key), Record::Usage(units)) => days.add(&key, units),
                     _ => {}
                 }
             }
@@ -64,5 +88,10 @@ pub fn read_newer(
     } else {
         return Ok(None);
     }
-    Ok(Some(newer))
+    let mut earlier = Days::default();
+    for (key, units) in backup.read().usage() {
+        earlier.add(key, units);
+    }
+    let units = days.beyond(&earlier);
+    Ok(Some(Newer { time, units }))
 }

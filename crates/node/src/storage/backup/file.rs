@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
         if version != VERSION {
             return Err(BackupError::Refused(format!(
                 "the backup {name} has format {version}, but this build reads format {VERSION}: \
-                 use the release that saved it"
+                 use the release that saved it. If this release saved it, the file is damaged"
             )));
         }
         let [kind] = reader.take()?;

@@ -4,14 +4,16 @@ use super::failure;
 use crate::cli::audit_file;
 use crate::cli::output::{Failure, number};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::path::Path;
 use tollgate_core::audit::{Action, AuditEntry, Head};
 use tollgate_core::time::LedgerTime;
 use tollgate_node::machine::SharedLedger;
 use tollgate_node::server::backup::{Verified, read_newer};
 
-/// The most changes that are listed, apart from revocations, which are all listed.
-const OTHER_CHANGES_MAX: usize = 100;
+/// The most new records that are listed. Every change of an existing record is listed, because it may
+/// have taken access away.
+const CREATIONS_MAX: usize = 100;
 
 /// What a restore of a backup loses.
 #[derive(Serialize)]
@@ -28,9 +30,8 @@ struct Comparison {
     source: String,
     /// The last moment of which the source knows.
     until_ms: u64,
-    /// The units that were settled since. An audit export does not tell.
-    units: Option<u64>,
-    accounts: Option<u64>,
+    /// The live usage that was recorded since, by meter. An audit export does not tell.
+    units: Option<BTreeMap<String, u64>>,
     /// The number of audit entries since the backup.
     changes: u64,
     /// The keys and tokens that were revoked or got a new secret.
@@ -38,6 +39,8 @@ struct Comparison {
     other_changes: Vec<LostChange>,
     #[serde(skip)]
     contains_backup: bool,
+    #[serde(skip)]
+    creations: usize,
 }
 
 #[derive(Serialize)]
@@ -75,19 +78,19 @@ impl Loss {
         )];
         let usage =
             "* Usage that was settled since then is on no statement, and may be admitted again.";
+        let amount = match self.compared.as_ref().and_then(|it| it.units.as_ref()) {
+            Some(units) if units.is_empty() => "There is no such usage.".to_owned(),
+            Some(units) => {
+                let meters = units.iter();
+                let meters = meters.map(|(meter, units)| format!("{} {meter}", number(*units)));
+                format!("That is {}.", Vec::from_iter(meters).join(", "))
+            }
+            None => "The backup cannot tell how much that is.".to_owned(),
+        };
+        lines.push(format!("{usage}\n  {amount}"));
         lines.push(
-            match self
-                .compared
-                .as_ref()
-                .and_then(|it| it.units.zip(it.accounts))
-            {
-                Some((units, accounts)) => format!(
-                    "{usage}\n  Units: {}, in quota accounts: {}.",
-                    number(units),
-                    number(accounts)
-                ),
-                None => format!("{usage}\n  The backup cannot tell how much that is."),
-            },
+            "* Usage that edges still report for keys that are newer than the backup is not billed."
+                .to_owned(),
         );
         match &self.compared {
             Some(compared) => compared.describe(&mut lines),
@@ -121,7 +124,7 @@ impl Comparison {
         match read_newer(path, ledger, &mut note).map_err(failure)? {
             Some(newer) => {
                 found.until_ms = newer.time.0;
-                (found.units, found.accounts) = (Some(newer.units), Some(newer.accounts));
+                found.units = Some(newer.units);
             }
             None => audit_file::read(path, &mut note)?,
         }
@@ -150,10 +153,13 @@ impl Comparison {
             action: entry.action,
             resource: entry.resource.to_string(),
         };
-        if matches!(entry.action, Action::Revoke | Action::Rotate) {
-            self.revoked.push(change);
-        } else if self.other_changes.len() < OTHER_CHANGES_MAX {
-            self.other_changes.push(change);
+        match entry.action {
+            Action::Revoke | Action::Rotate => self.revoked.push(change),
+            Action::Create if self.creations == CREATIONS_MAX => {}
+            action => {
+                self.creations += usize::from(action == Action::Create);
+                self.other_changes.push(change);
+            }
         }
     }
 
@@ -166,13 +172,13 @@ impl Comparison {
         ));
         lines.extend(self.revoked.iter().map(LostChange::text));
         lines.push(format!(
-            "* Other changes that are undone: {}.",
+            "* Other changes that are undone, including suspensions: {}.",
             number(others)
         ));
         lines.extend(self.other_changes.iter().map(LostChange::text));
         if others > self.other_changes.len() as u64 {
             lines.push(format!(
-                "    Only the first {OTHER_CHANGES_MAX} are listed."
+                "    Of the new records, only the first {CREATIONS_MAX} are listed."
             ));
         }
         lines.push(format!(
