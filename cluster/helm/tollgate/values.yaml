@@ -26,6 +26,8 @@ nodes:
   ids: [1, 2, 3]
   # Those of `ids` that were not there at the first start. They wait for `tollgate node add`.
   added: []
+  # Runs the pods without their nodes, so that a backup can be restored into their volumes.
+  paused: false
   # An existing Secret with ca.pem and pepper, and with node-ID.pem and node-ID.key for each id.
   secret: tollgate-nodes
   storage:

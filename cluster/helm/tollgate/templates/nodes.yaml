@@ -30,8 +30,11 @@ spec:
       {{- end }}
       containers:
         - name: node
-          args: [server, --config, "/etc/tollgate/config/$(POD_NAME).toml"]
           {{- include "tollgate.container" $node | nindent 10 }}
+          {{- if .Values.nodes.paused }}
+          command: [sleep, infinity]
+          {{- else }}
+          args: [server, --config, "/etc/tollgate/config/$(POD_NAME).toml"]
           ports:
             - {name: quic, containerPort: 7100, protocol: UDP}
             - {name: admin, containerPort: 7200}
@@ -49,6 +52,7 @@ spec:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 3
+          {{- end }}
   volumeClaimTemplates:
     - {{- include "tollgate.volumeClaim" $node | nindent 6 }}
 ---
