@@ -134,6 +134,15 @@ fn a_restore_allows_only_the_usage_after_its_backup_to_be_lost_and_admitted_agai
 }
 
 #[test]
+fn a_restored_cluster_cannot_excuse_what_it_admits_while_it_recovers() {
+    let mut run = Run::good();
+    // The quota was used up before the backup.
+    run.restore(11);
+    run.admit(STRICT, 1, 23);
+    run.breaks(&["No quota"]);
+}
+
+#[test]
 fn a_request_without_an_answer_may_be_billed_once() {
     let mut run = Run::good();
     run.request(STRICT, 20, Outcome::Unknown);

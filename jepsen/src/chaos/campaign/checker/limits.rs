@@ -19,7 +19,8 @@ pub fn admitted(requests: &[Request], customer: usize) -> impl Iterator<Item = &
 /// The most units that a customer may have been admitted, as steps of a time and a total.
 ///
 /// A raise or a credit counts from the moment at which it was sent. A restore forgets what was used
-/// after its backup, so those units may be admitted a second time.
+/// after its backup, so those units may be admitted a second time. They are at most what the lost
+/// cluster had left at the backup, so the restored one cannot excuse its own admissions.
 #[must_use]
 pub fn ceiling(
     evidence: &Evidence,
@@ -55,10 +56,17 @@ pub fn ceiling(
         additions.extend((0..=minutes).map(|minute| (minute * MINUTE_US, quota.units)));
     }
     for restore in &evidence.restores {
-        let forgotten = admitted(requests, customer)
-            .filter(|r| r.answered_us >= restore.backup_us && r.sent_us <= restore.recovered_us)
-            .map(|r| ROUTES[r.route].cost[quota.meter]);
-        additions.push((restore.lost_us, forgotten.sum()));
+        let units = |counts: &dyn Fn(&Request) -> bool| -> u64 {
+            let counted = admitted(requests, customer).filter(|r| counts(r));
+            counted.map(|r| ROUTES[r.route].cost[quota.meter]).sum()
+        };
+        let saved = units(&|r| r.answered_us < restore.backup_us);
+        let forgotten =
+            units(&|r| r.answered_us >= restore.backup_us && r.sent_us <= restore.recovered_us);
+        let before_loss = additions.iter().filter(|(at, _)| *at <= restore.lost_us);
+        let allowed: u64 = before_loss.map(|(_, units)| units).sum();
+        let left = allowed.saturating_sub(saved);
+        additions.push((restore.lost_us, forgotten.min(left)));
     }
     additions.sort_unstable();
     let mut total = 0;

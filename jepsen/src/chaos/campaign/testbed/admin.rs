@@ -57,7 +57,7 @@ impl Testbed {
                 .ok()?
                 .ok()
         };
-        let statuses = join_all(self.members().into_iter().map(|node| ask(node))).await;
+        let statuses = join_all(self.members().into_iter().map(ask)).await;
         let statuses: Vec<Status> = statuses.into_iter().flatten().collect();
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
