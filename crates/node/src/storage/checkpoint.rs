@@ -42,7 +42,7 @@ const REMOVE_SLICE: usize = 1000;
 const PAUSE_FACTOR: u32 = 60;
 
 /// The longest pause between two checkpoints. It bounds how much of the log a restart replays.
-const PAUSE_MAX: Duration = Duration::from_secs(20);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Key of the checkpoint record.
 pub(crate) const KEY_CHECKPOINT: &[u8] = b"c";
