@@ -492,7 +492,7 @@ impl Ledger {
                 (RecordKey::Node(id), Record::Node(v)) => ledger.nodes.put(id, v),
                 (RecordKey::Slot(slot), Record::Slot(v)) => ledger.slots.put(slot, v),
                 (RecordKey::Session(id), Record::Session(v)) => ledger.sessions.put(id, v),
-                (RecordKey::Account(id), Record::Account(v)) => ledger.put_row(id, v),
+                (RecordKey::Account(id), Record::Account(v)) => ledger.put_row(&id, v),
                 (RecordKey::Usage(key), Record::Usage(v)) => ledger.usage.put(key, v),
                 (RecordKey::Suspense(key), Record::Suspense(v)) => {
                     ledger.suspense_units = ledger.suspense_units.saturating_add(v);

@@ -159,19 +159,19 @@ impl Ledger {
             closed: self.meta.time >= span.end.plus_ms(grace_ms(window)),
             ..Row::default()
         };
-        self.put_row(account.clone(), row);
+        self.put_row(account, row);
         self.alarm_if_crowded(account);
         true
     }
 
-    pub(super) fn put_row(&mut self, account: AccountId, row: Row) {
-        self.due.add(&account, &row);
-        if !self.accounts.contains(&account) {
-            self.user_accounts.enter(&account);
+    pub(super) fn put_row(&mut self, account: &AccountId, row: Row) {
+        self.due.add(account, &row);
+        if !self.accounts.contains(account) {
+            self.user_accounts.enter(account);
         }
-        let lost = self.lost(&account);
+        let lost = self.lost(account);
         self.accounts.put(account.clone(), row);
-        self.recount_lost(&account, lost);
+        self.recount_lost(account, lost);
     }
 
     /// Gives windows of a customer that have not begun the end that they have in the calendar as it
@@ -192,7 +192,7 @@ impl Ledger {
                 let span = self.catalog.span(&account);
                 if let Some(Span { end: ends_at, .. }) = span {
                     self.due.remove(&account, &row);
-                    self.put_row(account, Row { ends_at, ..row });
+                    self.put_row(&account, Row { ends_at, ..row });
                 }
             }
         }
@@ -203,7 +203,7 @@ impl Ledger {
         if let Some(row) = self.accounts.get(account).copied() {
             self.due.remove(account, &row);
             let late = row.late.saturating_add(units);
-            self.put_row(account.clone(), Row { late, ..row });
+            self.put_row(account, Row { late, ..row });
         }
         self.raise(Alarm::Late {
             account: account.clone(),
@@ -235,7 +235,7 @@ impl Ledger {
             } else {
                 planted!(out_of_a_closed_window_kept, {
                     let closed = true;
-                    self.put_row(account, Row { closed, ..row });
+                    self.put_row(&account, Row { closed, ..row });
                     continue;
                 });
                 let closed = Row {
@@ -243,7 +243,7 @@ impl Ledger {
                     closed: true,
                     ..row
                 };
-                self.put_row(account.clone(), closed);
+                self.put_row(&account, closed);
                 self.set_lost(&account, 0);
                 self.update_tally(&account, Reported::default());
             }

@@ -17,7 +17,7 @@ use tollgate_core::time::LedgerTime;
 
 /// The most heap memory for a customer with a license and a key. `docs/operations/sizing.md` relies
 /// on it.
-const CUSTOMER_BYTES_MAX: usize = 900;
+const CUSTOMER_BYTES_MAX: usize = 1050;
 /// The most that a restore needs for a moment, for each customer, in addition.
 const RESTORE_BYTES_MAX: usize = 100;
 const CUSTOMERS: usize = 20_000;

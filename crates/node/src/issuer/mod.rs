@@ -321,6 +321,7 @@ impl IssuerTask {
     async fn drain(&mut self, mut inputs: mpsc::Receiver<Input>) {
         self.issuer
             .release(clock::mono(), &self.ledger.read(), Slot::all());
+        self.issuer.repeat_returns();
         while let Some(output) = self.issuer.poll() {
             // A position without a permit would be dropped, and nothing repeats it any more.
             drop(self.permits.acquire().await);

@@ -319,11 +319,15 @@ impl Issuer {
             if open.is_some_and(|open| open != request.lease_no) {
                 continue;
             }
+            let want = match request.want {
+                0 => 0,
+                want => want.max(reserve::first_lease(self.reserve(ledger, account))),
+            };
             let line = LeaseLine {
                 account: account.clone(),
                 lease_no: request.lease_no,
                 carried: 0,
-                want_total: request.want.max(request.need),
+                want_total: want.max(request.need),
                 need_total: request.need,
                 surrendered_total: 0,
                 demand: 0,
@@ -437,8 +441,8 @@ impl Issuer {
             self.care(now, ledger, &account);
         }
         self.forget_numbers(ledger);
-        self.return_idle_pools(now, ledger);
         self.take_back_lowered(now, ledger);
+        self.return_idle_pools(now, ledger);
         self.count_losses(now, ledger);
         self.prefetch(now, ledger);
     }

@@ -11,7 +11,10 @@ use crate::base::ids::{SLOTS, Slot};
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
 use crate::model::account::{AccountId, Environment, Name};
-use crate::model::catalog::{Allowance, Key};
+use crate::model::catalog::{Key, Quota};
+use crate::model::window::Window;
+
+const DAY_MS: u64 = 86_400_000;
 
 /// A pass over the keys begins after this many first leases within [`RUSH_MS`].
 const RUSH_LEASES: u32 = 32;
@@ -23,6 +26,10 @@ const KEYS_MAX: usize = 512;
 /// A pass waits while this many accounts are busy, so that it does not delay the positions for which
 /// checks are waiting.
 const BUSY_MAX: usize = 128;
+
+/// A pass leaves a slot alone once it has this many active books and reserves. The other places for
+/// reserves are kept for customers who do call.
+const SLOT_BOOKS_MAX: usize = SLOT_RESERVES_MAX / 8 * 7;
 
 /// The recent first leases, and the progress of a pass over the keys.
 #[derive(Default)]
@@ -48,11 +55,21 @@ impl Prefetch {
         };
         // In a larger catalog, customers who never call would take the places of those who do.
         let [.., keys] = ledger.catalog().sizes();
-        let fits = keys <= SLOT_RESERVES_MAX.saturating_mul(SLOTS.into());
+        let fits = keys <= SLOT_BOOKS_MAX.saturating_mul(SLOTS.into());
         if self.rush.1 >= RUSH_LEASES && fits && !self.began.is_some_and(is_recent) {
             self.began = Some((now, ledger.routes_index()));
             (self.is_running, self.after) = (true, None);
         }
+    }
+}
+
+/// True if a reserve is worth acquiring for a customer who may never call. What a crash strands of a
+/// balance never comes back by itself, and the reserve of a short window lapses before it is used.
+fn is_worth_it(quota: Quota) -> bool {
+    match quota.window {
+        Window::Open | Window::Minute | Window::Hour => false,
+        Window::Fixed(length) => length.as_ms() >= DAY_MS,
+        Window::Day | Window::Week | Window::Month | Window::BillingPeriod | Window::Year => true,
     }
 }
 
@@ -93,10 +110,12 @@ impl Issuer {
             return Vec::new();
         };
         let limits = principal.limits.into_iter();
-        let quotas = limits.filter(|limit| matches!(limit.allowance, Allowance::Quota(_)));
+        let quotas = limits.filter(|limit| limit.allowance.quota().is_some_and(is_worth_it));
         // The accounts of single users and addresses are not known before they call.
         let accounts = quotas.map(|limit| limit.account);
-        accounts.filter(|id| id.unnamed().is_none()).collect()
+        let accounts = accounts.filter(|id| id.unnamed().is_none());
+        // After a crash, every stranded reserve of such a limit would cause a refund and an audit entry.
+        accounts.filter(|id| !catalog.refunds(id)).collect()
     }
 
     fn acquire_reserve(&mut self, now: Mono, ledger: &Ledger, account: &AccountId) {
@@ -104,7 +123,8 @@ impl Issuer {
         let Some(books) = self.slots.get_mut(&slot).map(|slot| &mut slot.accounts) else {
             return;
         };
-        if units > 0 && books.get(account).is_none() {
+        let has_room = books.in_use().len().saturating_add(books.reserves()) < SLOT_BOOKS_MAX;
+        if units > 0 && has_room && books.get(account).is_none() {
             let out = ledger.account(account).map_or(0, |row| row.out);
             books.open(account, out).asked = Some((units, now));
             self.propose(slot, account);

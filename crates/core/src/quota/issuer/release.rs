@@ -33,6 +33,16 @@ impl Issuer {
         }
     }
 
+    /// Proposes again every return that the ledger has not confirmed. Call this before the node stops,
+    /// because no later timeout repeats a position that was dropped.
+    pub fn repeat_returns(&mut self) {
+        let books = self.slots.values().flat_map(|slot| slot.accounts.in_use());
+        let open = books.filter(|(_, book)| book.unreturned() > 0);
+        for account in Vec::from_iter(open.map(|(account, _)| account.clone())) {
+            self.propose(account.slot(), &account);
+        }
+    }
+
     /// Whether any slot is released and still this boot's.
     #[must_use]
     pub fn is_releasing(&self) -> bool {

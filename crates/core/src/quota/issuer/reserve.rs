@@ -38,6 +38,12 @@ pub(super) fn half(reserve: Units) -> Units {
     reserve / 2
 }
 
+/// The least that a first lease gets of an account with this reserve. An edge asks for little, because
+/// it does not know the quota yet, and would soon have to ask again.
+pub(super) fn first_lease(reserve: Units) -> Units {
+    reserve / 16
+}
+
 fn largest_pool(quota: Units) -> Units {
     if quota < POOLED_QUOTA_MIN {
         return 0;

@@ -312,6 +312,15 @@ impl Cluster {
         self.pump();
     }
 
+    /// Ends the connections of all edges. Issuers then return their reserves.
+    pub(crate) fn disconnect_edges(&mut self) {
+        for node in &mut self.nodes {
+            for edge in &self.edges {
+                node.issuer.handle_disconnected(edge.lessee.boot());
+            }
+        }
+    }
+
     fn post(&mut self, message: Message) {
         let times = self.fates[self.sent % self.fates.len()];
         self.sent += 1;

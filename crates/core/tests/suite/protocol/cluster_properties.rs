@@ -79,6 +79,7 @@ fn wind_up(cluster: &mut Cluster) {
         cluster.leave(edge);
     }
     cluster.heal("cells are handed in", Cluster::everything_is_handed_in);
+    cluster.disconnect_edges();
     cluster.heal("pools are returned", |cluster| cluster.in_pools() == 0);
     cluster.heal("reports are settled", Cluster::reports_are_settled);
 }

@@ -3,10 +3,13 @@
 use crate::protocol::issuer_bounds::{lease, line, positions};
 use crate::protocol::orders::opened;
 use crate::protocol::world::{apply, name};
+use tollgate_core::account::Window;
 use tollgate_core::account::{AccountId, Environment, Per};
 use tollgate_core::admin::Item;
 use tollgate_core::calendar::StatedCalendar;
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
+use tollgate_core::catalog::{
+    Allowance, Limit, OnUnavailable, Overage, PepperId, Quota, SecretMac,
+};
 use tollgate_core::command::{Command, Entry};
 use tollgate_core::ids::{Boot, NodeId};
 use tollgate_core::issuer::Issuer;
@@ -16,17 +19,23 @@ use tollgate_core::time::Mono;
 
 const LICENSES: usize = 100;
 
-fn account(license: usize) -> AccountId {
-    AccountId::parse(&format!("live/acme/l{license}/license/calls/open")).unwrap()
+fn account(ledger: &Ledger, license: usize) -> AccountId {
+    let key = format!("k{license}");
+    let (caller, _) = ledger.catalog().caller_of_key(&key, ledger.time()).unwrap();
+    caller.limits[0].account.clone()
 }
 
 /// A ledger with a key and a quota of a million for each license.
-fn ledger() -> Ledger {
+fn ledger(window: Window) -> Ledger {
     let limits = vec![Limit {
         name: name("calls"),
         meter: name("requests"),
         per: Per::License,
-        allowance: Allowance::balance(1_000_000),
+        allowance: Allowance::Quota(Quota {
+            units: 1_000_000,
+            window,
+            overage: Overage::Reject,
+        }),
         on_unavailable: OnUnavailable::Deny,
     }];
     let (id, calendar) = (name("plan"), StatedCalendar::default);
@@ -61,10 +70,10 @@ fn ledger() -> Ledger {
 
 /// Lets this many licenses ask for their first units. Returns the number of accounts that have
 /// outstanding units afterwards, and the immediate answer to the last license's first request.
-fn after_first_leases(count: usize) -> (usize, LeaseState) {
-    let (mut ledger, mut issuer) = (ledger(), Issuer::new(NodeId(1), Boot(1)));
+fn after_first_leases(window: Window, count: usize) -> (usize, LeaseState) {
+    let (mut ledger, mut issuer) = (ledger(window), Issuer::new(NodeId(1), Boot(1)));
     issuer.handle_connected(Boot(2));
-    let lines = (0..count).map(account).map(line).collect();
+    let lines = (0..count).map(|it| line(account(&ledger, it))).collect();
     issuer.handle_lease(Mono(1000), &ledger, &lease(2, 2, lines));
     for step in 1..=10 {
         issuer.handle_timeout(Mono(1000 + step * 50), &ledger);
@@ -72,10 +81,10 @@ fn after_first_leases(count: usize) -> (usize, LeaseState) {
         let (time, commands) = (ledger.time(), commands.collect());
         ledger.apply(ledger.index() + 1, &Entry { time, commands });
     }
-    let rows = (0..LICENSES).filter_map(|license| ledger.account(&account(license)));
+    let rows = (0..LICENSES).filter_map(|license| ledger.account(&account(&ledger, license)));
     let outstanding: Vec<_> = rows.map(|row| row.out).collect();
     assert!(outstanding.iter().all(|out| (1..=1000).contains(out)));
-    let last = lease(2, 2, vec![line(account(LICENSES - 1))]);
+    let last = lease(2, 2, vec![line(account(&ledger, LICENSES - 1))]);
     let answer = issuer.handle_lease(Mono(2000), &ledger, &last).unwrap();
     let SlotOutcome::Lines { lines, .. } = &answer.slots[0].outcome else {
         panic!("{answer:?}");
@@ -85,10 +94,45 @@ fn after_first_leases(count: usize) -> (usize, LeaseState) {
 
 #[test]
 fn after_many_first_leases_the_other_customers_wait_for_no_commit() {
-    assert_eq!(after_first_leases(40), (LICENSES, LeaseState::Granted));
+    assert_eq!(
+        after_first_leases(Window::Month, 40),
+        (LICENSES, LeaseState::Granted)
+    );
 }
 
 #[test]
 fn a_few_first_leases_acquire_nothing_for_other_customers() {
-    assert_eq!(after_first_leases(5), (5, LeaseState::Pending));
+    assert_eq!(
+        after_first_leases(Window::Month, 5),
+        (5, LeaseState::Pending)
+    );
+}
+
+#[test]
+fn nothing_is_acquired_ahead_of_a_balance_or_a_short_window() {
+    for window in [Window::Open, Window::Hour] {
+        assert_eq!(after_first_leases(window, 40), (40, LeaseState::Pending));
+    }
+}
+
+#[test]
+fn a_node_that_stops_proposes_again_the_returns_that_were_dropped() {
+    let (mut ledger, mut issuer) = (ledger(Window::Month), Issuer::new(NodeId(1), Boot(1)));
+    let account = account(&ledger, 0);
+    issuer.handle_connected(Boot(2));
+    issuer.handle_lease(
+        Mono(1000),
+        &ledger,
+        &lease(2, 2, vec![line(account.clone())]),
+    );
+    let commands = positions(&mut issuer).into_iter().map(Command::Position);
+    let (time, commands) = (ledger.time(), commands.collect());
+    ledger.apply(ledger.index() + 1, &Entry { time, commands });
+    issuer.handle_applied(Mono(1001), &ledger);
+
+    issuer.release(Mono(1002), &ledger, [account.slot()]);
+    let dropped = positions(&mut issuer);
+    assert!(dropped[0].lines[0].returned_total > 0);
+    issuer.repeat_returns();
+    assert_eq!(positions(&mut issuer), dropped);
 }

@@ -171,8 +171,9 @@ fn a_clean_end_of_very_many_accounts_is_said_in_messages_that_fit() {
 fn accounts_that_go_idle_together_are_handed_in_by_messages_that_fit() {
     let accounts = accounts(ACCOUNTS, 20);
     let (mut lessee, _) = lessee(&accounts);
-    lessee.observe(Mono(30_000));
-    let sent = leases(&mut lessee, Mono(30_000));
+    // A cell with a few units is kept for ten minutes.
+    lessee.observe(Mono(600_000));
+    let sent = leases(&mut lessee, Mono(600_000));
     assert_within_bounds(&sent);
     let lines = sent.iter().flat_map(|lease| &lease.slots);
     assert_eq!(lines.map(|part| part.lines.len()).sum::<usize>(), ACCOUNTS);
