@@ -23,7 +23,7 @@ const SLOW: Duration = Duration::from_millis(20);
 const PROGRESS_INTERVAL_S: u32 = 10;
 
 /// The time that nodes get to write the catalog to disk before they count as idle.
-const SETTLING_TIME: Duration = Duration::from_secs(5);
+const SETTLING_TIME: Duration = Duration::from_secs(20);
 
 /// The servers that are measured.
 enum Subject {

@@ -24,7 +24,7 @@ use tollgate_core::version::EDGE_PROTOCOL_2;
 /// The most accounts of busy callers that are refreshed in one second.
 const REFRESHED_MAX: usize = 2048;
 /// How many accounts have their turn in one second.
-const TURNS_MAX: usize = 512;
+const TURNS_MAX: usize = 256;
 /// The most accounts that wait to be asked about. Further ones are left to the regular refresh.
 const WANTED_MAX: usize = 3 * REFRESHED_MAX;
 /// The most peeks that wait for estimates. Further ones use what the edge knows.
