@@ -148,6 +148,17 @@ fn wait_for_moves_of_the_edge(cluster: &Cluster, moves: usize) {
     });
 }
 
+/// A node commits an edge's reports one at a time. On a busy machine, those of a load can therefore
+/// take longer than the edge waits at its shutdown.
+fn stop_edge_without_backlog(cluster: &mut Cluster) {
+    until("all reports to be acknowledged", || {
+        let (_, page) = crate::process::get(&cluster.edge_address(), "/metrics")?;
+        page.contains("\ntollgate_edge_unacknowledged_reports 0\n")
+            .then_some(())
+    });
+    cluster.stop_edge();
+}
+
 fn bad_restores_leave_no_data(cluster: &Cluster) {
     let path = |name: &str| cluster.dir().join(name);
     let intact = fs::read(path("all.backup")).unwrap();
@@ -254,7 +265,7 @@ fn three_data_directories_are_destroyed_under_load_and_restored() {
 
     load.wait_for_more();
     let admitted = load.stop();
-    cluster.stop_edge();
+    stop_edge_without_backlog(&mut cluster);
     assert!((50..=admitted).contains(&billed(&cluster, "busy")));
 
     // A second restore of the same backup cannot join the first.
@@ -324,7 +335,7 @@ fn a_survivor_gives_a_backup_and_stays_out_of_the_restored_cluster() {
     wait_for_moves_of_the_edge(&cluster, 2);
     load.wait_for_more();
     let admitted = load.stop();
-    cluster.stop_edge();
+    stop_edge_without_backlog(&mut cluster);
     wait_until_billed(&cluster, "busy", admitted);
 
     // A node with an empty data directory can join.

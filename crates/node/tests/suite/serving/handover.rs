@@ -24,9 +24,9 @@ async fn a_node_that_leaves_strands_nothing_and_one_that_is_back_gets_its_part_a
     let issuer = cluster.issuer_of("acme").await;
     let mut edge = cluster.edge(issuer).await;
     let (session, boot) = edge.open_session(1).await;
-    let answer = edge.resolve(&key, &secret, 1, 8).await;
+    let answer = edge.resolve(&key, &secret, 1, 20).await;
     let account = edge::account_of(&answer);
-    assert_eq!(edge.granted_by(&answer, &account, 8).await, 8);
+    assert_eq!(edge.granted_by(&answer, &account, 20).await, 20);
     edge.lease_with_demand(&account, 1, 1000, 1000).await;
     let accounts = cluster.get("/admin/v1/accounts").await;
     assert!(

@@ -150,9 +150,9 @@ async fn a_node_that_lives_hands_over_when_it_is_removed_and_stops_for_good() {
     let issuer = cluster.issuer_of("acme").await;
     let mut edge = cluster.edge(issuer).await;
     edge.open_session(1).await;
-    let answer = edge.resolve(&key, &secret, 1, 8).await;
+    let answer = edge.resolve(&key, &secret, 1, 20).await;
     let account = account_of(&answer);
-    assert_eq!(edge.granted_by(&answer, &account, 8).await, 8);
+    assert_eq!(edge.granted_by(&answer, &account, 20).await, 20);
     edge.lease_with_demand(&account, 1, 1000, 1000).await;
     let out = |accounts: &Value| accounts["accounts"][0]["out"].as_u64();
     let accounts = cluster.get("/admin/v1/accounts").await;
