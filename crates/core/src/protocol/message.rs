@@ -653,9 +653,16 @@ pub struct AskAnswer {
     /// The ask's.
     pub number: AskNo,
     /// `None`: the check may pass, once, until [`crate::model::share::ASK_TTL_MS`] after it asked.
-    /// Else asking again makes no sense before so many ms.
+    /// Otherwise, the number of milliseconds before it makes sense to ask again. That is a refusal,
+    /// unless it is [`AskAnswer::ASK_AGAIN`].
     pub retry_ms: Option<u64>,
     /// Whether the issuer had too little when the ask came: what is slow then is the rate, not the
     /// way.
     pub lacked: bool,
+}
+
+impl AskAnswer {
+    /// The `retry_ms` of a new issuer that does not know yet how many units the rate has. The check
+    /// keeps waiting and asks again. An edge of release 0.1.0 takes it as a refusal.
+    pub const ASK_AGAIN: u64 = 0;
 }

@@ -14,7 +14,7 @@
 
 use super::asks::{Asks, RETRY_MS};
 use super::contacts::Contacts;
-use super::mode::Mode;
+use super::mode::{Mode, SATURATED_PER_HOUR_MIN};
 use super::refunds::Refunds;
 use super::row::{Row, Told};
 use super::targets::{self, Asker};
@@ -176,6 +176,15 @@ impl Allocation {
         self.resize_own_bucket(now);
         self.own.put(now, self.own.cap());
         self.empty_until = now;
+    }
+
+    /// True for a rate below one unit a second whose bucket did not start full.
+    pub(super) fn starts_slowly(&self) -> bool {
+        let Bound::Rate { rate, .. } = self.bound else {
+            return false;
+        };
+        let is_slow = (1..SATURATED_PER_HOUR_MIN).contains(&rate.units_per_hour());
+        is_slow && self.start != Start::Full
     }
 
     /// For a rate, returns the level of the central bucket in fractions of a unit, and for how many
@@ -379,12 +388,12 @@ impl Allocation {
                 seen.told.push((*boot, row.contact, told));
             }
         }
+        let is_early = look.is_beginning && matches!(self.bound, Bound::Rate { .. });
         let next;
         if look.gives {
             self.recall(now, look.contacts);
             // A share that grew now would take capacity from the central bucket without any of the
             // units that are about to be handed over.
-            let is_early = look.is_beginning && matches!(self.bound, Bound::Rate { .. });
             if !is_early && self.tick.take(now) {
                 if self
                     .divided_at
@@ -409,6 +418,12 @@ impl Allocation {
             }
         } else {
             (seen.answers, next) = self.asks.refuse((now, look.is_beginning), DIVIDE_MS);
+        }
+        if is_early {
+            // The units may yet be handed over, so a check that timed out here is not refused.
+            for (_, answer) in &mut seen.answers {
+                answer.retry_ms = answer.retry_ms.map(|_| AskAnswer::ASK_AGAIN);
+            }
         }
         seen.due = self.next_look(now, next);
         seen

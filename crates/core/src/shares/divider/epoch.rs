@@ -27,6 +27,10 @@ pub(super) const AWAITED_MAX: usize = 8192;
 /// buckets. It usually takes a few milliseconds.
 const BEGINNING_MS: u64 = 250;
 
+/// The same time for a rate below one unit a second. A bucket that starts empty would refuse its checks
+/// for longer than they wait here. The rest of an edge's default deadline is left for the answer.
+const SLOW_BEGINNING_MS: u64 = 1000;
+
 /// How long after a node applies a log entry every share granted without knowledge of that entry
 /// has expired. This is the lifetime of another node's confirmation plus that of a share.
 pub(super) fn outlived_ms() -> u64 {
@@ -114,6 +118,11 @@ impl EpochState {
     /// shares of rates do not change.
     pub(super) fn is_beginning(&self, now: Mono) -> bool {
         !self.has_inherited && now.since_ms(self.since) < BEGINNING_MS
+    }
+
+    /// Like [`Self::is_beginning`], for a rate below one unit a second.
+    pub(super) fn is_beginning_for_slow_rates(&self, now: Mono) -> bool {
+        !self.has_inherited && now.since_ms(self.since) < SLOW_BEGINNING_MS
     }
 
     /// Creates the allocation for a new account. The bucket of a user or address starts empty at

@@ -452,6 +452,7 @@ impl Divider {
         };
         let (gives, frees) = (state.opened.is_some() && view.holds(now), state.frees(now));
         let (place, is_beginning) = ((slot, state.epoch), state.is_beginning(now));
+        let slow_rates_wait = state.is_beginning_for_slow_rates(now);
         let Some(allocation) = state.accounts.get_mut(account) else {
             return;
         };
@@ -459,6 +460,7 @@ impl Divider {
         if gives && !is_beginning {
             allocation.refund_lost_burst(now, view.ledger, account);
         }
+        let is_beginning = is_beginning || (slow_rates_wait && allocation.starts_slowly());
         let mode = allocation.mode;
         let seen = allocation.look(Look {
             now,
@@ -493,11 +495,11 @@ impl Divider {
     }
 
     fn answer(&mut self, now: Mono, boot: Boot, place: (Slot, Epoch), answer: AskAnswer) {
-        let count = match answer.retry_ms {
-            None => &mut self.counts.served,
-            Some(_) => &mut self.counts.refused,
-        };
-        *count = count.saturating_add(1);
+        match answer.retry_ms {
+            None => self.counts.served = self.counts.served.saturating_add(1),
+            Some(AskAnswer::ASK_AGAIN) => {}
+            Some(_) => self.counts.refused = self.counts.refused.saturating_add(1),
+        }
         let contact = self.contacts.live(now, boot).unwrap_or_default();
         self.outbox.lines(boot, place, contact).answers.push(answer);
     }

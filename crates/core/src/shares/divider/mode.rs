@@ -33,7 +33,7 @@ const STILL_WANTED_PERCENT: u64 = 100;
 const ROOMY_CLUMPS: u64 = 8;
 /// A rate below this many units per hour (one per second) never becomes saturated, because its
 /// shares would change before they held a whole unit.
-const SATURATED_PER_HOUR_MIN: u64 = 3600;
+pub(super) const SATURATED_PER_HOUR_MIN: u64 = 3600;
 
 /// Shares are recalled only for rates of up to this many checks per hour (200 per second). Every
 /// check is then a round trip, and an edge has at most [`super::ASKS_MAX`] in flight.

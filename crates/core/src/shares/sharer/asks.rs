@@ -53,7 +53,7 @@ impl Refused {
 pub enum AskEnd {
     /// The check may pass. This result is valid once, immediately.
     Passes,
-    /// A new share arrived or the issuer changed, so try the cell again.
+    /// A new share arrived, or the issuer changed or is new, so try the cell again.
     LookAgain,
     /// The limit has too few units.
     Refused(Refused),
@@ -121,6 +121,7 @@ impl Asks {
         }
         let end = match answer.retry_ms {
             None => AskEnd::Passes,
+            Some(AskAnswer::ASK_AGAIN) => AskEnd::LookAgain,
             // The issuer's bucket may be empty because its units went into the share that just
             // arrived.
             Some(_) if rev(&waiting.account) > waiting.rev => AskEnd::LookAgain,

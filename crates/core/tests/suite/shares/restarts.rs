@@ -97,14 +97,24 @@ impl Pair {
         std::mem::replace(&mut self.divider, divider)
     }
 
-    fn restart_node_gracefully(&mut self) {
+    /// Starts the node under a new boot, and returns the commands that hand over its buckets.
+    fn start_node_without_buckets(&mut self) -> Vec<Command> {
         let before = self.ledger.clone();
-        for command in self.start_node().into_hand_over(self.now, &before) {
+        self.start_node().into_hand_over(self.now, &before)
+    }
+
+    fn restart_node_gracefully(&mut self) {
+        for command in self.start_node_without_buckets() {
             self.tell(command);
         }
     }
 
     fn start_edge(&mut self) {
+        self.open_edge();
+        self.run(1000);
+    }
+
+    fn open_edge(&mut self) {
         let reply = self.tell(Command::OpenSession(OpenSession {
             session: None,
             nonce: Nonce(self.ledger.index()),
@@ -124,7 +134,6 @@ impl Pair {
             sharer,
             cell,
         });
-        self.run(1000);
     }
 
     fn stop_edge(&mut self) {
@@ -195,6 +204,27 @@ impl Pair {
             );
         let ends = self.run(1000);
         is_local || (asks && ends.contains(&AskEnd::Passes))
+    }
+
+    /// Lets one check wait for `ms`, and asks again whenever it is told to, as a real edge does. Returns
+    /// how the check ended, or `None` if it is still waiting.
+    fn wait(&mut self, ms: u64) -> Option<AskEnd> {
+        for _ in 0..ms / 50 {
+            let edge = self.edge.as_mut().unwrap();
+            if !edge.sharer.is_waiting() {
+                edge.cell.want(1);
+                if edge.cell.take(self.now, 1) {
+                    return Some(AskEnd::Passes);
+                }
+                let want = edge.sharer.handle_want(self.now, &account(), 1);
+                assert!(matches!(want, Want::Waits(_)), "{want:?}");
+            }
+            let end = self.run(50).pop();
+            if end.is_some_and(|end| end != AskEnd::LookAgain) {
+                return end;
+            }
+        }
+        None
     }
 }
 
@@ -269,4 +299,36 @@ fn after_a_burst_the_next_unit_comes_at_the_pace_of_the_edges_share() {
     // The share is 9 of the 10 units an hour, so a unit takes 400 s, of which 12 have passed.
     assert_eq!(pair.admitted_of(380), 0);
     assert_eq!(pair.admitted_of(15), 1);
+}
+
+#[test]
+fn buckets_that_commit_late_cost_no_check_and_none_of_the_burst() {
+    for late_ms in [100, 250, 500, 900] {
+        let mut pair = Pair::new();
+        pair.create_customer("forfeit");
+        let commands = pair.start_node_without_buckets();
+        pair.open_edge();
+        assert_eq!(pair.wait(late_ms), None, "{late_ms}");
+        for command in commands {
+            pair.tell(command);
+        }
+        assert_eq!(pair.wait(300), Some(AskEnd::Passes), "{late_ms}");
+        // The handover deducts what the rate has refilled meanwhile, which is part of one unit.
+        assert!((8..=9).contains(&pair.admitted_of(12)), "{late_ms}");
+    }
+}
+
+#[test]
+fn after_a_crash_a_check_stops_waiting_for_buckets_before_its_deadline() {
+    for (after_crash, passes, ms) in [("forfeit", false, 1300), ("refund", true, 500)] {
+        let mut pair = Pair::new();
+        pair.create_customer(after_crash);
+        pair.start_node();
+        pair.open_edge();
+        match pair.wait(ms) {
+            Some(AskEnd::Passes) => assert!(passes),
+            Some(AskEnd::Refused(_)) => assert!(!passes),
+            end => panic!("{after_crash}: {end:?}"),
+        }
+    }
 }
