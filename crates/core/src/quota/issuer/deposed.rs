@@ -14,6 +14,7 @@ use crate::ledger::Ledger;
 use crate::model::account::AccountId;
 use crate::protocol::message::SlotLease;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 /// So long edges may hand in under an epoch that is over: by then all have heard of the next.
 const KEPT_MS: u64 = 2000;
@@ -95,16 +96,32 @@ impl Issuer {
 
     /// Goes on with what the ledger has not taken, and forgets slots that were lost long ago.
     pub(super) fn bring_all_back(&mut self, now: Mono, ledger: &Ledger) {
-        let owed = |(slot, deposed): (&Slot, &Deposed)| {
-            let accounts = deposed.owed.keys().cloned();
-            accounts.map(|account| (*slot, account)).collect::<Vec<_>>()
-        };
-        let owed: Vec<_> = self.deposed.iter().flat_map(owed).collect();
-        for (slot, account) in owed {
-            self.bring_back(now, ledger, slot, &account);
+        for slot in Vec::from_iter(self.deposed.keys().copied()) {
+            let mut after = Bound::Unbounded;
+            while let Some((account, due)) = self.next_owed(slot, after) {
+                self.counts.looked_at = self.counts.looked_at.saturating_add(1);
+                self.bring_back(now, ledger, slot, &account);
+                // The returns of a slot travel together, so the later ones are still on their way too.
+                if now < due && self.owes(slot, &account) {
+                    break;
+                }
+                after = Bound::Excluded(account);
+            }
         }
         self.deposed
             .retain(|_, deposed| now.since_ms(deposed.since) < KEPT_MS || !deposed.owed.is_empty());
+    }
+
+    /// The next account of a lost slot whose return is unconfirmed, and when that is stated again.
+    fn next_owed(&self, slot: Slot, after: Bound<AccountId>) -> Option<(AccountId, Mono)> {
+        let owed = &self.deposed.get(&slot)?.owed;
+        let (account, due) = owed.range((after, Bound::Unbounded)).next()?;
+        Some((account.clone(), *due))
+    }
+
+    fn owes(&self, slot: Slot, account: &AccountId) -> bool {
+        let deposed = self.deposed.get(&slot);
+        deposed.is_some_and(|deposed| deposed.owed.contains_key(account))
     }
 
     fn deposed_mut(&mut self, slot: Slot, epoch: Epoch) -> Option<&mut Deposed> {

@@ -3,11 +3,12 @@
 //! After a start, a takeover or the beginning of a month, no account has a reserve, and the first
 //! request of each customer waits for a commit. When many such requests come in a short time, the
 //! issuer goes through the catalog's keys once and acquires the reserves of all their accounts. A
-//! hundred accounts then share one log entry. A cluster with few customers never does this.
+//! hundred accounts then share one log entry. A cluster with few customers never does this, and
+//! neither does one with very many.
 
 use super::Issuer;
 use super::reserve::{self, SLOT_RESERVES_MAX};
-use crate::base::ids::{SLOTS, Slot};
+use crate::base::ids::Slot;
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
 use crate::model::account::{AccountId, Environment, Name};
@@ -21,6 +22,9 @@ const RUSH_LEASES: u32 = 32;
 const RUSH_MS: u64 = 2000;
 /// The pause from the beginning of a pass to the next, unless slots have moved.
 const PAUSE_MS: u64 = 600_000;
+/// A larger catalog gets no pass. Most of its customers do not call soon, and acquiring their reserves
+/// would load the nodes just when they are busiest. Each takeover would also begin another pass.
+const CATALOG_KEYS_MAX: usize = 16_384;
 /// The most keys that one timeout examines.
 const KEYS_MAX: usize = 512;
 /// A pass waits while this many accounts are busy, so that it does not delay the positions for which
@@ -53,9 +57,8 @@ impl Prefetch {
         let is_recent = |(at, routes): (Mono, u64)| {
             now.since_ms(at) < PAUSE_MS && routes == ledger.routes_index()
         };
-        // In a larger catalog, customers who never call would take the places of those who do.
         let [.., keys] = ledger.catalog().sizes();
-        let fits = keys <= SLOT_BOOKS_MAX.saturating_mul(SLOTS.into());
+        let fits = keys <= CATALOG_KEYS_MAX;
         if self.rush.1 >= RUSH_LEASES && fits && !self.began.is_some_and(is_recent) {
             self.began = Some((now, ledger.routes_index()));
             (self.is_running, self.after) = (true, None);

@@ -5,13 +5,13 @@ use crate::protocol::orders::opened;
 use crate::protocol::world::{apply, name};
 use tollgate_core::account::Window;
 use tollgate_core::account::{AccountId, Environment, Per};
-use tollgate_core::admin::Item;
+use tollgate_core::admin::{ITEMS_MAX, Item};
 use tollgate_core::calendar::StatedCalendar;
 use tollgate_core::catalog::{
     Allowance, Limit, OnUnavailable, Overage, PepperId, Quota, SecretMac,
 };
-use tollgate_core::command::{Command, Entry};
-use tollgate_core::ids::{Boot, NodeId};
+use tollgate_core::command::{Assign, Command, Entry, OpenNode};
+use tollgate_core::ids::{Boot, NodeId, Nonce};
 use tollgate_core::issuer::Issuer;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::message::{LeaseState, SlotOutcome};
@@ -27,6 +27,10 @@ fn account(ledger: &Ledger, license: usize) -> AccountId {
 
 /// A ledger with a key and a quota of a million for each license.
 fn ledger(window: Window) -> Ledger {
+    ledger_of(window, LICENSES)
+}
+
+fn ledger_of(window: Window, licenses: usize) -> Ledger {
     let limits = vec![Limit {
         name: name("calls"),
         meter: name("requests"),
@@ -44,7 +48,7 @@ fn ledger(window: Window) -> Ledger {
         id: name("acme"),
         calendar: calendar(),
     });
-    for number in 0..LICENSES {
+    for number in 0..licenses {
         let license = name(&format!("l{number}"));
         items.push(Item::License {
             id: license.clone(),
@@ -60,28 +64,41 @@ fn ledger(window: Window) -> Ledger {
             license,
             environment: Environment::Live,
             mac: Some(SecretMac {
-                hmac: [u8::try_from(number).unwrap(); 32],
+                hmac: std::array::from_fn(|at| number.to_le_bytes()[at % 4]),
                 pepper: PepperId(1),
             }),
         });
     }
-    opened(apply(items))
+    let mut changes = items.chunks(ITEMS_MAX).map(|items| apply(items.to_vec()));
+    let mut ledger = opened(changes.next().unwrap());
+    changes.for_each(|change| commit(&mut ledger, vec![change]));
+    ledger
+}
+
+fn commit(ledger: &mut Ledger, commands: Vec<Command>) {
+    let time = ledger.time();
+    ledger.apply(ledger.index() + 1, &Entry { time, commands });
+}
+
+fn commit_positions(ledger: &mut Ledger, issuer: &mut Issuer) {
+    let commands = positions(issuer).into_iter().map(Command::Position);
+    commit(ledger, commands.collect());
 }
 
 /// Lets this many licenses ask for their first units. Returns the number of accounts that have
 /// outstanding units afterwards, and the immediate answer to the last license's first request.
-fn after_first_leases(window: Window, count: usize) -> (usize, LeaseState) {
-    let (mut ledger, mut issuer) = (ledger(window), Issuer::new(NodeId(1), Boot(1)));
+fn after_first_leases(mut ledger: Ledger, count: usize) -> (usize, LeaseState) {
+    let mut issuer = Issuer::new(NodeId(1), Boot(1));
     issuer.handle_connected(Boot(2));
     let lines = (0..count).map(|it| line(account(&ledger, it))).collect();
     issuer.handle_lease(Mono(1000), &ledger, &lease(2, 2, lines));
     for step in 1..=10 {
         issuer.handle_timeout(Mono(1000 + step * 50), &ledger);
-        let commands = positions(&mut issuer).into_iter().map(Command::Position);
-        let (time, commands) = (ledger.time(), commands.collect());
-        ledger.apply(ledger.index() + 1, &Entry { time, commands });
+        commit_positions(&mut ledger, &mut issuer);
     }
-    let rows = (0..LICENSES).filter_map(|license| ledger.account(&account(&ledger, license)));
+    let rows = issuer
+        .accounts()
+        .filter_map(|account| ledger.account(account));
     let outstanding: Vec<_> = rows.map(|row| row.out).collect();
     assert!(outstanding.iter().all(|out| (1..=1000).contains(out)));
     let last = lease(2, 2, vec![line(account(&ledger, LICENSES - 1))]);
@@ -95,7 +112,7 @@ fn after_first_leases(window: Window, count: usize) -> (usize, LeaseState) {
 #[test]
 fn after_many_first_leases_the_other_customers_wait_for_no_commit() {
     assert_eq!(
-        after_first_leases(Window::Month, 40),
+        after_first_leases(ledger(Window::Month), 40),
         (LICENSES, LeaseState::Granted)
     );
 }
@@ -103,7 +120,7 @@ fn after_many_first_leases_the_other_customers_wait_for_no_commit() {
 #[test]
 fn a_few_first_leases_acquire_nothing_for_other_customers() {
     assert_eq!(
-        after_first_leases(Window::Month, 5),
+        after_first_leases(ledger(Window::Month), 5),
         (5, LeaseState::Pending)
     );
 }
@@ -111,8 +128,59 @@ fn a_few_first_leases_acquire_nothing_for_other_customers() {
 #[test]
 fn nothing_is_acquired_ahead_of_a_balance_or_a_short_window() {
     for window in [Window::Open, Window::Hour] {
-        assert_eq!(after_first_leases(window, 40), (40, LeaseState::Pending));
+        assert_eq!(
+            after_first_leases(ledger(window), 40),
+            (40, LeaseState::Pending)
+        );
     }
+}
+
+#[test]
+fn nothing_is_acquired_ahead_for_a_large_catalog() {
+    assert_eq!(
+        after_first_leases(ledger_of(Window::Month, 17_000), 40),
+        (40, LeaseState::Pending)
+    );
+}
+
+#[test]
+fn the_reserves_of_a_lost_slot_are_returned_without_a_look_at_each_for_every_entry() {
+    let (mut ledger, mut issuer) = (ledger(Window::Month), Issuer::new(NodeId(1), Boot(1)));
+    issuer.handle_connected(Boot(2));
+    let lines = (0..LICENSES).map(|it| line(account(&ledger, it))).collect();
+    issuer.handle_lease(Mono(1000), &ledger, &lease(2, 2, lines));
+    commit_positions(&mut ledger, &mut issuer);
+    issuer.handle_applied(Mono(1001), &ledger);
+
+    let (node, nonce) = (NodeId(2), Nonce(2));
+    commit(
+        &mut ledger,
+        vec![Command::OpenNode(OpenNode { node, nonce })],
+    );
+    let slot = account(&ledger, 0).slot();
+    let slots = vec![(slot, ledger.route(slot).epoch)];
+    let boot = ledger.node_boot(node).unwrap();
+    commit(
+        &mut ledger,
+        vec![Command::Assign(Assign { slots, node, boot })],
+    );
+    issuer.handle_applied(Mono(1002), &ledger);
+    let lost = positions(&mut issuer);
+    assert_eq!(lost.iter().flat_map(|it| &it.lines).count(), LICENSES);
+
+    let before = issuer.counts().looked_at;
+    (1..=10).for_each(|ms| issuer.handle_applied(Mono(1002 + ms), &ledger));
+    assert_eq!(issuer.counts().looked_at - before, 10);
+
+    issuer.handle_applied(Mono(1502), &ledger);
+    assert_eq!(positions(&mut issuer), lost);
+    commit(
+        &mut ledger,
+        lost.into_iter().map(Command::Position).collect(),
+    );
+    assert!(issuer.brings_back(Mono(1503)));
+    issuer.handle_applied(Mono(1503), &ledger);
+    assert!(!issuer.brings_back(Mono(1503)));
 }
 
 #[test]
@@ -125,9 +193,7 @@ fn a_node_that_stops_proposes_again_the_returns_that_were_dropped() {
         &ledger,
         &lease(2, 2, vec![line(account.clone())]),
     );
-    let commands = positions(&mut issuer).into_iter().map(Command::Position);
-    let (time, commands) = (ledger.time(), commands.collect());
-    ledger.apply(ledger.index() + 1, &Entry { time, commands });
+    commit_positions(&mut ledger, &mut issuer);
     issuer.handle_applied(Mono(1001), &ledger);
 
     issuer.release(Mono(1002), &ledger, [account.slot()]);
