@@ -27,8 +27,9 @@ pub(super) const AWAITED_MAX: usize = 8192;
 /// buckets. It usually takes a few milliseconds.
 const BEGINNING_MS: u64 = 250;
 
-/// The same time for a rate below one unit a second. A bucket that starts empty would refuse its checks
-/// for longer than they wait here. The rest of an edge's default deadline is left for the answer.
+/// How long a rate below one unit a second waits for its handed-over bucket. Such a rate refills too
+/// slowly to serve checks without it. This is half of an edge's default `cold_deadline`, so that a
+/// check still gets its answer in time after a crash, when no bucket comes.
 const SLOW_BEGINNING_MS: u64 = 1000;
 
 /// How long after a node applies a log entry every share granted without knowledge of that entry
