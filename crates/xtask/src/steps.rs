@@ -40,7 +40,15 @@ pub(crate) const DEBUG: &str = "{debug}/";
 const TEST_BUILD: &[&str] = &["test", "--workspace", "--no-run", "--quiet"];
 
 /// Builds the chaos runner and the programs that it uses in place of older releases.
-const CHAOS_BUILD: &[&str] = &["build", "--release", "-p", "tollgate-jepsen", "--bins"];
+const CHAOS_BUILD: &[&str] = &[
+    "build",
+    "--release",
+    "-p",
+    "tollgate-jepsen",
+    "--features",
+    "older-versions",
+    "--bins",
+];
 
 /// The cargo arguments that run the chaos runner with these arguments.
 macro_rules! chaos {

@@ -1,5 +1,11 @@
 //! The integration tests of the simulator and the chaos runner. They share one binary.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+#[cfg(feature = "chaos")]
+mod campaign_checker;
+#[cfg(feature = "chaos")]
+mod campaign_schedule;
 mod chaos_kept;
 mod sim;
 mod sim_planted;

@@ -14,6 +14,7 @@
 
 mod badinput;
 mod business;
+mod cli;
 mod clients;
 mod cluster;
 mod crashes;

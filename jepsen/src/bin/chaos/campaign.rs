@@ -101,7 +101,7 @@ impl Campaign {
         }
         let help = "run `cargo build --release` or pass --binary PATH";
         let binary = find_binary(self.binary.as_deref(), "tollgate", help)?;
-        let help = "run `cargo build --release -p tollgate-jepsen` or pass --from PATH";
+        let help = "run `cargo build --release -p tollgate-jepsen --features older-versions` or pass --from PATH";
         let older = kinds
             .contains(&Kind::Upgrade)
             .then(|| find_binary(self.from.as_deref(), "tollgate-version-2", help));

@@ -210,7 +210,7 @@ fn decide(cli: &Cli) -> Result<bool, Failure> {
             })
         }
         Command::Upgrade { from, common } => {
-            let help = "run `cargo build --release -p tollgate-jepsen` or pass --from PATH";
+            let help = "run `cargo build --release -p tollgate-jepsen --features older-versions` or pass --from PATH";
             let older = find_binary(from.as_deref(), "tollgate-version-1", help)?;
             let command = format!("upgrade --from {}", older.display());
             play(common, &command, |options| {

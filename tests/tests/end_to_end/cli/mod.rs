@@ -1,4 +1,4 @@
-//! The integration tests of the command line library. They share one binary.
+//! Tests of the commands that need no cluster, and of the library behind them.
 
 mod access_log;
 mod admin_client;

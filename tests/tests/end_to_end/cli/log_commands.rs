@@ -1,11 +1,6 @@
 //! Tests what `backtest` and `replay` do with logs from behind a load balancer, from standard
 //! input, and with unreadable lines.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that cannot go on fails by panicking"
-)]
-
 use serde_json::Value;
 use std::fs::{self, File};
 use std::process::Command;
@@ -36,7 +31,7 @@ fn run(args: &[&str], log: &str, file: &str, log_level: &str) -> Ended {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("file"), file).unwrap();
     fs::write(dir.path().join("log"), log).unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_tollgate"))
+    let output = Command::new(crate::process::PROGRAM)
         .args(args)
         .current_dir(&dir)
         .env("TOLLGATE_LOG", log_level)

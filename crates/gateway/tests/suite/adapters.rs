@@ -1,7 +1,5 @@
 //! The mapping from decisions to HTTP, through the forward auth endpoints and the tower layer.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use axum::body::Body;
 use expect_test::expect;
 use http::{Request, Response};

@@ -2,8 +2,6 @@
 //!
 //! The client must try every address, send a change with the same idempotency key each time, and
 //! stop when a node rejects the request.
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::path::Path;

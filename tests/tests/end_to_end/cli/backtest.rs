@@ -1,11 +1,6 @@
 //! Compares `tollgate backtest` with a naive recount that shares no code with it, and tests its
 //! handling of unusual logs and invalid files.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that cannot go on fails by panicking"
-)]
-
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -14,7 +9,10 @@ use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use tempfile::TempDir;
 
-const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/access.log.gz");
+const FIXTURE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../crates/tollgate/testdata/access.log.gz"
+);
 
 /// The shipped log as text.
 fn shipped() -> String {
@@ -132,7 +130,7 @@ impl Desk {
 }
 
 fn run(args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
+    let mut command = Command::new(crate::process::PROGRAM);
     command.arg("backtest").args(args).output().unwrap()
 }
 
@@ -384,7 +382,7 @@ fn a_log_larger_than_the_memory_it_may_have_is_judged() {
     const LINE_KIB: usize = 8;
     let desk = Desk::new();
     let plan = desk.file("plan.toml", &plan("strict", STRICT));
-    let program = env!("CARGO_BIN_EXE_tollgate");
+    let program = crate::process::PROGRAM;
     let script = format!(
         "ulimit -v {MEMORY_KIB} && exec '{program}' backtest /dev/stdin --plan '{plan}' --output json"
     );
@@ -628,7 +626,7 @@ fn wrong_files_and_options_are_refused_before_a_log_is_read() {
 #[test]
 fn two_plans_of_one_file_are_compared_and_drawn() {
     let desk = Desk::new();
-    let plans = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/plans.toml");
+    let plans = concat!(env!("CARGO_MANIFEST_DIR"), "/../cluster/plans.toml");
     let page = desk.path("a.html");
     let args = ["--plan", plans, "--use", "small", "--against-use", "large"];
     let drawn = [&[FIXTURE, "--plot", page.to_str().unwrap()], &args[..]].concat();

@@ -1,10 +1,5 @@
 //! Tests the access log parser with valid lines, invalid lines and sources that fail.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that cannot go on fails by panicking"
-)]
-
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 
@@ -16,7 +11,7 @@ use tollgate::access_log::{
 };
 
 /// The log that the repository ships.
-const FIXTURE: &[u8] = include_bytes!("../../testdata/access.log.gz");
+const FIXTURE: &[u8] = include_bytes!("../../../../crates/tollgate/testdata/access.log.gz");
 
 /// 17 May 2015, 10:05:03 UTC.
 const T: u64 = 1_431_857_103_000;

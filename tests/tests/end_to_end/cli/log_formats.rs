@@ -1,10 +1,5 @@
 //! Tests each log format with lines that follow its maker's description.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that cannot go on fails by panicking"
-)]
-
 use proptest::prelude::*;
 use tollgate::logs::field::{Field, FieldKey};
 use tollgate::logs::parser::{AccessLog, BadReason, Entry};

@@ -1,10 +1,5 @@
 //! Tests the HTTP API over real sockets, with a fake edge.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "helpers of tests, which clippy does not see as such"
-)]
-
 use expect_test::{Expect, expect};
 use std::net::SocketAddr;
 use std::sync::Arc;
