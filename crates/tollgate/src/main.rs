@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Raft commands and checks make many small allocations, and mimalloc makes both about a quarter
-/// faster. See `docs/internals/performance.md`.
+/// Raft commands and checks make many small allocations, which mimalloc serves faster than the
+/// system allocator. See `docs/decisions/0007-the-allocator.md`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

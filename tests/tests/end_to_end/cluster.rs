@@ -67,7 +67,7 @@ fn ports_of(text: &str) -> impl Iterator<Item = u16> {
 }
 
 impl Cluster {
-    /// The files of `cluster/` in a temporary directory, with certificates as in docs/operations/deploy.md.
+    /// The files of `cluster/` in a temporary directory, with certificates as in cluster/README.md.
     pub(crate) fn as_it_is() -> Self {
         Self::prepare(THREE, true)
     }
