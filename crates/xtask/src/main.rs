@@ -8,13 +8,15 @@
     reason = "a tool for people prints"
 )]
 
+#[cfg(test)]
+mod ignored_tests;
 mod run;
 mod steps;
 
 use std::process::ExitCode;
 use std::time::Instant;
 
-use run::{Outcome, run};
+use run::{Outcome, Tools, run};
 use steps::{CI, FULL, Step};
 
 /// The exit code for a step that is none, as in the product's own command line.
@@ -43,7 +45,7 @@ fn exit_code(passed: bool) -> ExitCode {
 
 /// Runs one step with further arguments.
 fn single(step: &Step, extra: &[String]) -> bool {
-    let outcome = run(step, extra, &mut std::io::stdout());
+    let outcome = run(step, extra, Tools::Optional, &mut std::io::stdout());
     println!("{}", outcome.line(step));
     outcome.failure.is_none()
 }
@@ -53,7 +55,12 @@ fn tier(name: &str, steps: &[Step]) -> ExitCode {
     let begun = Instant::now();
     let outcomes: Vec<(&Step, Outcome)> = steps
         .iter()
-        .map(|step| (step, run(step, &[], &mut std::io::stdout())))
+        .map(|step| {
+            (
+                step,
+                run(step, &[], Tools::Required, &mut std::io::stdout()),
+            )
+        })
         .collect();
     let took = begun.elapsed().as_secs_f64();
     let failed = outcomes
@@ -62,11 +69,11 @@ fn tier(name: &str, steps: &[Step]) -> ExitCode {
         .count();
     let total = |count: fn(&Outcome) -> u64| outcomes.iter().map(|(_, o)| count(o)).sum::<u64>();
 
-    println!("\n{:<12} {:>9} {:>7}  result", "step", "seconds", "tests");
+    println!("\n{:<14} {:>9} {:>7}  result", "step", "seconds", "tests");
     for (step, outcome) in &outcomes {
         println!("{}", outcome.row(step));
     }
-    println!("{:<12} {took:>9.1}", "in all");
+    println!("{:<14} {took:>9.1}", "in all");
     println!(
         "tests: {} passed, {} failed, {} ignored",
         total(|o| o.tests.passed),
@@ -93,7 +100,7 @@ fn usage(problem: &str) -> ExitCode {
         } else {
             ""
         };
-        eprintln!("  {:<12} {tier:<4} {}", step.name, step.shows);
+        eprintln!("  {:<14} {tier:<4} {}", step.name, step.shows);
     }
     ExitCode::from(EXIT_USAGE)
 }

@@ -18,6 +18,13 @@ pub(crate) struct Outcome {
     pub(crate) failure: Option<String>,
 }
 
+/// Whether a test may be skipped because its outside program is missing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tools {
+    Optional,
+    Required,
+}
+
 /// Test counts, summed over a step's test binaries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Tests {
@@ -51,7 +58,7 @@ impl Outcome {
             .as_ref()
             .map_or("passed".to_owned(), |why| format!("FAILED: {why}"));
         format!(
-            "{:<12} {:>9.1} {tests:>7}  {result}",
+            "{:<14} {:>9.1} {tests:>7}  {result}",
             step.name,
             self.took.as_secs_f64()
         )
@@ -59,7 +66,7 @@ impl Outcome {
 }
 
 /// Runs `step` in the workspace's root, with `extra` arguments in front of its `--`; shows on `shown` what it says.
-pub(crate) fn run(step: &Step, extra: &[String], shown: &mut dyn Write) -> Outcome {
+pub(crate) fn run(step: &Step, extra: &[String], tools: Tools, shown: &mut dyn Write) -> Outcome {
     let begun = Instant::now();
     let mut tests = Tests::default();
     let ran = arguments(step, extra).and_then(|arguments| {
@@ -75,11 +82,11 @@ pub(crate) fn run(step: &Step, extra: &[String], shown: &mut dyn Write) -> Outco
         {
             return Ok(Some(format!("its build failed with {failure}")));
         }
-        watch(
-            command(program, step.env)?.args(&arguments),
-            &mut tests,
-            shown,
-        )
+        let mut command = command(program, step.env)?;
+        if tools == Tools::Required {
+            command.env("TOLLGATE_REQUIRE_TOOLS", "1");
+        }
+        watch(command.args(&arguments), &mut tests, shown)
     });
     let failure = match ran {
         Err(error) => Some(format!("{} could not be run: {error}", step.program)),
@@ -104,15 +111,19 @@ fn arguments(step: &Step, extra: &[String]) -> io::Result<Vec<String>> {
     let own = own
         .iter()
         .filter(|arg| !(names_package && **arg == "--workspace"));
-    let after = after.iter().map(|arg| filled_in(arg));
-    own.map(|arg| Ok((*arg).to_owned()))
-        .chain(extra.iter().cloned().map(Ok))
+    own.chain(&extra.iter().map(String::as_str).collect::<Vec<_>>())
         .chain(after)
+        .map(|arg| filled_in(arg))
         .collect()
 }
 
 /// An argument or the value of a variable, as the command gets it.
 fn filled_in(word: &str) -> io::Result<String> {
+    if let Some(name) = word.strip_prefix(DEBUG) {
+        // xtask is a debug build itself.
+        let path = std::env::current_exe()?.with_file_name(name);
+        return Ok(path.to_string_lossy().into_owned());
+    }
     match word {
         CONTENT => Ok(content()?.to_string()),
         other => Ok(other.to_owned()),
@@ -136,12 +147,10 @@ fn content() -> io::Result<u64> {
 }
 
 fn command(program: &str, env: &[(&str, &str)]) -> io::Result<Command> {
-    let program = match program.strip_prefix(DEBUG) {
-        // xtask is a debug build itself.
-        Some(name) => std::env::current_exe()?.with_file_name(name).into(),
-        None if program == "cargo" => std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()),
-        None if program.contains('/') => root().join(program).into(),
-        None => program.into(),
+    let program = match program {
+        "cargo" => std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()),
+        path if path.contains('/') => root().join(filled_in(path)?).into(),
+        name => name.into(),
     };
     let mut command = Command::new(program);
     command
@@ -163,7 +172,7 @@ fn command(program: &str, env: &[(&str, &str)]) -> io::Result<Command> {
 }
 
 /// The workspace's root, two folders above this package.
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.ancestors().nth(2).unwrap_or(package).to_owned()
 }
@@ -189,12 +198,15 @@ fn watch(
 }
 
 impl Tests {
-    /// Counts a line such as `test result: ok. 3 passed; 0 failed; 1 ignored; ...`; other lines count nothing.
+    /// Counts a summary line of `cargo test` or of nextest, and ignores all other lines. They look like
+    /// `test result: ok. 3 passed; 0 failed; 1 ignored` and `Summary [ 9.1s] 3 tests run: 3 passed (1 slow), 1 skipped`.
     fn add(&mut self, line: &str) {
-        let Some(result) = line.trim().strip_prefix("test result: ") else {
+        let line = line.trim();
+        let of_nextest = || Some(line.strip_prefix("Summary [")?.split_once(" run: ")?.1);
+        let Some(result) = line.strip_prefix("test result: ").or_else(of_nextest) else {
             return;
         };
-        for part in result.split([';', '.']) {
+        for part in result.split([';', '.', ',', '(']) {
             let Some((count, what)) = part.trim().split_once(' ') else {
                 continue;
             };
@@ -204,7 +216,7 @@ impl Tests {
             match what {
                 "passed" => self.passed += count,
                 "failed" => self.failed += count,
-                "ignored" => self.ignored += count,
+                "ignored" | "skipped" => self.ignored += count,
                 _ => {}
             }
         }
@@ -230,7 +242,12 @@ mod tests {
 
     fn shell(script: &str) -> Outcome {
         // Not to standard output: whoever counts the lines there would take these for real ones.
-        run(&SHELL, &[script.to_owned()], &mut Vec::new())
+        run(
+            &SHELL,
+            &[script.to_owned()],
+            Tools::Optional,
+            &mut Vec::new(),
+        )
     }
 
     #[test]
@@ -245,6 +262,14 @@ mod tests {
                 ignored: 10
             }
         );
+    }
+
+    #[test]
+    fn the_summary_of_nextest_is_counted() {
+        let mut tests = Tests::default();
+        tests
+            .add("  Summary [ 61.2s] 9 tests run: 7 passed (2 slow, 1 leaky), 2 failed, 5 skipped");
+        assert_eq!((tests.passed, tests.failed, tests.ignored), (7, 2, 5));
     }
 
     #[test]
@@ -270,7 +295,7 @@ mod tests {
             program: "no-such-program-here",
             ..SHELL
         };
-        let outcome = run(&missing, &[], &mut Vec::new());
+        let outcome = run(&missing, &[], Tools::Optional, &mut Vec::new());
         assert!(
             outcome
                 .failure

@@ -32,7 +32,7 @@ pub(crate) enum Success {
 /// the code so gets new seeds, and the same ones every time.
 pub(crate) const CONTENT: &str = "{content}";
 
-/// At the start of a program's name, stands for the directory of debug builds.
+/// At the start of a program's name or of an argument, stands for the directory of debug builds.
 pub(crate) const DEBUG: &str = "{debug}/";
 
 /// Builds what `cargo test --workspace` builds. `cargo run` would choose other features and so compile
@@ -83,6 +83,9 @@ const TESTS: Step = Step {
     ..CARGO
 };
 
+/// The product's binary in the test build.
+const TESTED_BINARY: &str = "{debug}/tollgate-under-test";
+
 /// `cargo xtask ci`: the checks for every change, cheapest first.
 pub(crate) const CI: &[Step] = &[
     Step {
@@ -99,7 +102,7 @@ pub(crate) const CI: &[Step] = &[
     },
     Step {
         name: "scripts",
-        shows: "the shell and Lua scripts pass their linters (needs shellcheck and luacheck)",
+        shows: "the shell and Lua scripts pass their linters",
         program: "sh",
         args: &[
             "-c",
@@ -109,14 +112,14 @@ pub(crate) const CI: &[Step] = &[
     },
     Step {
         name: "eslint",
-        shows: "the JavaScript of the tests passes eslint (needs .ci/install-oauth-provider)",
-        program: "target/oauth/node_modules/.bin/eslint",
+        shows: "the JavaScript of the tests passes eslint",
+        program: "target/tools/oauth/node_modules/.bin/eslint",
         args: &[
             "--config",
             "tests/tools/oauth/eslint.config.cjs",
             "tests/tools/oauth",
         ],
-        env: &[("NODE_PATH", "target/oauth/node_modules")],
+        env: &[("NODE_PATH", "target/tools/oauth/node_modules")],
         ..CARGO
     },
     Step {
@@ -131,7 +134,7 @@ pub(crate) const CI: &[Step] = &[
         program: "sh",
         args: &[
             "-c",
-            ".ci/install-signer && target/signer/bin/ruff check --no-cache --line-length 120 tests/tools/signatures clients/python tests/tools/deployment tests/tools/schemathesis",
+            "target/tools/signer/python/bin/ruff check --no-cache --line-length 120 tests/tools clients/python",
         ],
         ..CARGO
     },
@@ -141,10 +144,13 @@ pub(crate) const CI: &[Step] = &[
         program: "sh",
         args: &[
             "-c",
-            ".ci/install-signer && .ci/install-python-client && python3 -m mypy --strict --cache-dir target/mypy \
+            "python3 -m mypy --strict --cache-dir target/mypy \
              clients/python/tollgate_client tests/tools/signatures",
         ],
-        env: &[("PYTHONPATH", "target/python-client:target/signer")],
+        env: &[(
+            "PYTHONPATH",
+            "target/tools/python-client/python:target/tools/signer/python",
+        )],
         ..CARGO
     },
     Step {
@@ -153,7 +159,7 @@ pub(crate) const CI: &[Step] = &[
         program: "sh",
         args: &[
             "-c",
-            ".ci/install-typescript-client && cd target/typescript-client \
+            ".ci/build-typescript-client target/typescript-client && cd target/typescript-client \
              && node_modules/.bin/eslint --max-warnings 0 src test",
         ],
         ..CARGO
@@ -188,9 +194,15 @@ pub(crate) const CI: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "test-build",
+        shows: "the tests compile",
+        args: TEST_BUILD,
+        ..CARGO
+    },
+    Step {
         name: "test",
         shows: "all tests pass at their small sizes; this is the README's test command",
-        args: &["test", "--workspace", "--no-fail-fast"],
+        program: ".ci/test",
         ..TESTS
     },
     Step {
@@ -198,6 +210,7 @@ pub(crate) const CI: &[Step] = &[
         shows: "the systemd units, the Debian package, the Compose file and the Helm chart pass their static checks",
         before: TEST_BUILD,
         program: ".ci/check-deployment",
+        args: &[TESTED_BINARY],
         ..CARGO
     },
     Step {
@@ -214,7 +227,7 @@ pub(crate) const CI: &[Step] = &[
         // The flag changes every crate. A separate directory spares the other steps a rebuild.
         env: &[
             ("RUSTFLAGS", "--cfg loom"),
-            ("CARGO_TARGET_DIR", "target-loom"),
+            ("CARGO_TARGET_DIR", "target/loom"),
         ],
         ..TESTS
     },
@@ -228,9 +241,11 @@ pub(crate) const CI: &[Step] = &[
     },
     Step {
         name: "demo",
-        shows: "the demo ends with every promise held",
-        // The demo times how long a change takes under full load, which means nothing in a debug build.
-        args: &["run", "--release", "--", "demo"],
+        shows: "the demo ends with every promise held, however long a change takes to reach the edges",
+        // That time means nothing in a debug build under full load. The step `release-demo` judges it.
+        before: TEST_BUILD,
+        program: TESTED_BINARY,
+        args: &["demo", "--untimed"],
         ..CARGO
     },
 ];
@@ -242,6 +257,51 @@ pub(crate) const FULL: &[Step] = &[
         shows: "nothing that was acknowledged is lost at 200 crash points",
         args: &["test", "--workspace", "--test", "processes", "crash::"],
         env: &[("CRASH_POINTS", "200")],
+        ..TESTS
+    },
+    Step {
+        name: "full-disk",
+        shows: "a node whose real disk fills up stops with a clear error and loses nothing",
+        before: TEST_BUILD,
+        program: ".ci/with-small-disk",
+        args: &[
+            "cargo",
+            "test",
+            "--workspace",
+            "--test",
+            "suite",
+            "--",
+            "--ignored",
+            "storage::",
+        ],
+        ..TESTS
+    },
+    Step {
+        name: "guesses",
+        shows: "a million wrong keys cost the cluster only a bounded number of lookups",
+        args: &[
+            "test",
+            "--workspace",
+            "--test",
+            "suite",
+            "--",
+            "--ignored",
+            "guessing::",
+        ],
+        ..TESTS
+    },
+    Step {
+        name: "rate-messages",
+        shows: "dividing many rates between edges takes a bounded number of messages",
+        args: &[
+            "test",
+            "--workspace",
+            "--test",
+            "suite",
+            "--",
+            "--ignored",
+            "shares::messages::",
+        ],
         ..TESTS
     },
     Step {
@@ -307,8 +367,8 @@ pub(crate) const FULL: &[Step] = &[
         ..CARGO
     },
     Step {
-        name: "demo-again",
-        shows: "the demo of the release binary holds with another seed",
+        name: "release-demo",
+        shows: "the demo of the release binary holds with another seed, and a change reaches the edges within a second",
         args: &["run", "--release", "--", "demo", "--seed", "2"],
         ..CARGO
     },
@@ -366,7 +426,17 @@ pub(crate) const FULL: &[Step] = &[
     Step {
         name: "old-edge",
         shows: "the released edge uses a quota exactly with nodes of this build, and is refused newer plans",
-        program: ".ci/check-released-edge",
+        program: ".ci/with-released-binary",
+        args: &[
+            "cargo",
+            "test",
+            "--workspace",
+            "--test",
+            "end_to_end",
+            "--",
+            "--ignored",
+            "released_edge::",
+        ],
         ..TESTS
     },
     Step {
@@ -379,9 +449,15 @@ pub(crate) const FULL: &[Step] = &[
     },
 ];
 
-/// Steps that are only run by name, because they rewrite files, take very long, judge timings, or need
+/// Steps that are only run by name, because they install or rewrite files, take very long, judge timings, or need
 /// further tools.
 const BY_HAND: &[Step] = &[
+    Step {
+        name: "setup",
+        shows: "installs the outside programs of all tests and linters, or those that are named",
+        program: ".ci/setup",
+        ..CARGO
+    },
     Step {
         name: "figures",
         shows: "what leases cost, and how far a quota is used before anybody is refused; takes minutes",

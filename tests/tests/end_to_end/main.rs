@@ -25,6 +25,7 @@ mod process;
 mod quota;
 mod released_edge;
 mod stored_data;
+mod tools;
 
 use cluster::Cluster;
 use process::{Exit, get, post, run, until};

@@ -17,7 +17,7 @@ const TAB_PRESSES_MAX = 200;
 export const faults = [];
 
 export function launch() {
-  const require = createRequire(new URL('../../../target/console/', import.meta.url));
+  const require = createRequire(new URL('../../../target/tools/console/', import.meta.url));
   /** @type {import('playwright-core')} */
   const { chromium } = require('playwright-core');
   const name = process.env.TOLLGATE_CHROMIUM ?? 'chromium';

@@ -1,4 +1,4 @@
-// The packages are in target/console/node_modules, which NODE_PATH must name.
+// The packages are in target/tools/console/node_modules, which NODE_PATH must name.
 const js = require('@eslint/js');
 const globals = require('globals');
 

@@ -1,5 +1,5 @@
 // Runs oidc-provider on a free loopback port, and prints its issuer URL. With the files of a
-// certificate and its key as arguments, it serves HTTPS. NODE_PATH must name target/oauth/node_modules.
+// certificate and its key as arguments, it serves HTTPS. NODE_PATH must name target/tools/oauth/node_modules.
 //
 // The provider issues tokens for client credentials. The paths under /test/ let a test control it.
 const crypto = require('node:crypto');

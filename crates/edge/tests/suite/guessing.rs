@@ -52,7 +52,7 @@ async fn a_flood_of_wrong_keys_causes_few_lookups_and_locks_nobody_out() {
 }
 
 #[tokio::test]
-#[ignore = "takes more than a minute in a debug build"]
+#[ignore = "takes more than a minute in a debug build: `cargo xtask guesses`"]
 async fn a_million_wrong_keys_cause_few_lookups_and_lock_nobody_out() {
     flood(1_000_000).await;
 }

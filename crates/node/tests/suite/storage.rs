@@ -368,11 +368,9 @@ async fn a_damaged_or_foreign_snapshot_replaces_nothing() {
     assert_eq!(toy.read().unwrap().cells, expected(10).cells);
 }
 
-/// Run it where `FULL_DISK` is a directory of an empty file system of about 48 MiB, for example
-/// `mount -t tmpfs -o size=48m none /mnt/small && FULL_DISK=/mnt/small cargo test -p tollgate-node
-/// --test suite storage -- --ignored`.
+/// `FULL_DISK` must name a directory of an empty file system of about 48 MiB.
 #[tokio::test]
-#[ignore = "needs a small file system of its own, named by FULL_DISK"]
+#[ignore = "needs a small file system of its own: `cargo xtask full-disk`"]
 async fn a_full_disk_stops_the_node_and_the_ballast_lets_it_start_again() {
     let dir = std::path::PathBuf::from(std::env::var("FULL_DISK").unwrap()).join("data");
     let config = tollgate_node::storage::StoreConfig::new(&dir, toy::identity(1));

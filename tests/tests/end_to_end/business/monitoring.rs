@@ -4,11 +4,11 @@ use super::receiver::{Receiver, Reply};
 use crate::ask;
 use crate::cluster::Cluster;
 use crate::process::{DEADLINE, Exit, Process, Said, get, until};
+use crate::tools::{self, must_succeed, root};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use tollgate_ports::Ports;
@@ -30,25 +30,13 @@ const CATALOG: &str = r#"
     plan = "pro"
 "#;
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
 fn shipped(file: &str) -> String {
     fs::read_to_string(root().join("cluster/monitoring").join(file)).unwrap()
 }
 
-fn must_succeed(command: &mut Command) {
-    let output = command.output().unwrap();
-    let printed = [output.stdout, output.stderr].concat();
-    let printed = String::from_utf8_lossy(&printed);
-    assert!(output.status.success(), "{command:?}: {printed}");
-}
-
-/// Installs Prometheus if it is missing, and returns a command for one of its programs.
+/// A command for one of the programs of Prometheus.
 fn program(name: &str) -> Command {
-    must_succeed(&mut Command::new(root().join(".ci/install-prometheus")));
-    Command::new(root().join("target/prometheus/bin").join(name))
+    Command::new(tools::directory("prometheus").join("bin").join(name))
 }
 
 struct Prometheus {
@@ -203,6 +191,9 @@ fn refusals_are_counted_exactly(cluster: &Cluster, credential: &Value) {
 
 #[test]
 fn every_alert_has_a_runbook_and_fires_only_when_it_should() {
+    if tools::is_missing("prometheus") {
+        return;
+    }
     let dir = root().join("cluster/monitoring");
     for arguments in [
         ["check", "config", "prometheus.yml"],
@@ -235,6 +226,9 @@ fn every_alert_has_a_runbook_and_fires_only_when_it_should() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "process metrics need Linux")]
 fn prometheus_has_data_for_every_panel_and_every_alert() {
+    if tools::is_missing("prometheus") {
+        return;
+    }
     let receiver = Receiver::start(|_, _| Reply::With(204, ""));
     let mut cluster = Cluster::elsewhere();
     cluster.start_nodes();

@@ -1,17 +1,17 @@
 //! `tollgate dev` and `tollgate init`, as a new user meets them.
 
 use super::client::{bearer, request};
-use super::recipes::program;
 use super::setup::{FREE_PORTS, address, greeting, start_dev};
 use super::upstream::Upstream;
 use crate::process::{Exit, run, until};
+use crate::tools;
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
 #[test]
 fn the_printed_commands_work_at_the_first_start_and_after_a_restart() {
-    if program("curl").is_none() {
+    if tools::is_missing("guides") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -2,35 +2,24 @@
 
 use super::setup::Setup;
 use crate::process::{Process, until};
-use std::io::Write;
+use crate::tools;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-/// If this variable is set, a missing program fails the test. CI sets it.
-const REQUIRED: &str = "TOLLGATE_REQUIRE_GATEWAYS";
-
-/// Finds a program, or says why the test is skipped.
+/// Finds a gateway's program. Returns `None` if the gateways are missing, and the test is then skipped.
 pub(super) fn program(name: &str) -> Option<PathBuf> {
-    let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/gateways/bin");
-    let path = env::var_os("PATH").unwrap_or_default();
-    let directories = [installed, "/usr/sbin".into()]
-        .into_iter()
-        .chain(env::split_paths(&path));
-    let found = directories
-        .map(|dir| dir.join(name))
-        .find(|file| file.is_file());
-    if found.is_none() {
-        assert!(env::var_os(REQUIRED).is_none(), "{name} is not installed");
-        // The test harness would hide `eprintln!` of a test that passes.
-        let reason =
-            format!("SKIPPED: {name} is not installed; .ci/install-gateways installs the gateways");
-        std::io::stderr()
-            .write_all(format!("{reason}\n").as_bytes())
-            .unwrap();
+    if tools::is_missing("gateways") {
+        return None;
     }
-    found
+    let path = env::var_os("PATH").unwrap_or_default();
+    let unpacked = tools::directory("gateways").join("bin");
+    let directories = [unpacked, "/usr/sbin".into()].into_iter();
+    let mut files = directories
+        .chain(env::split_paths(&path))
+        .map(|dir| dir.join(name));
+    Some(files.find(|file| file.is_file()).unwrap())
 }
 
 /// A running gateway, which is stopped when this is dropped.

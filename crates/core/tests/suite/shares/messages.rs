@@ -52,7 +52,7 @@ fn figures_of_messages_stay_flat_over_many_rates() {
 
 /// What an edge with 10,000 rates has of each issuer in the smallest cluster.
 #[test]
-#[ignore = "takes minutes: `cargo xtask rates`"]
+#[ignore = "takes minutes: `cargo xtask rate-messages`"]
 fn figures_of_messages_stay_flat_over_thousands_of_rates() {
     const ACCOUNTS: u32 = 3334;
     stay_flat(ACCOUNTS);

@@ -22,6 +22,10 @@ pub struct Demo {
     /// which issuer is killed.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
+    /// Report how long a change takes to reach the edges, but do not fail if that is more than a
+    /// second. Use this with a debug build or on a busy machine.
+    #[arg(long)]
+    pub untimed: bool,
 }
 
 /// Options of the commands that read a configuration file.

@@ -111,6 +111,8 @@ fn kept(mut failure: Failure, dir: &std::path::Path) -> Failure {
 
 /// The state of a running demo.
 struct Play {
+    /// Whether the time that a change takes to reach the edges decides the verdict.
+    is_timed: bool,
     format: Format,
     started: Instant,
     story: Story,
@@ -138,6 +140,7 @@ impl Play {
         let admin = AdminClient::new(&cluster.admin_args())?;
         let tally = Tally::new(story.customers.len());
         let mut this = Self {
+            is_timed: !args.untimed,
             format,
             started,
             story,
@@ -416,6 +419,7 @@ impl Play {
             revoke.as_millis()
         ));
         Ok(verdict::Changes {
+            are_judged: self.is_timed,
             raise_ms: ms(raise),
             revoke_ms: ms(revoke),
         })

@@ -84,6 +84,15 @@ pub struct Changes {
     pub raise_ms: u64,
     /// From the acknowledged revocation until both edges refused.
     pub revoke_ms: u64,
+    /// False if these times are only reported, and do not decide the verdict.
+    #[serde(skip)]
+    pub are_judged: bool,
+}
+
+impl Changes {
+    fn were_late(&self) -> bool {
+        self.are_judged && self.raise_ms.max(self.revoke_ms) > CHANGE_MS_MAX
+    }
 }
 
 /// The units admitted in an interval of time.
@@ -298,8 +307,7 @@ impl Verdict {
             && this.paced.all.admitted >= BURST
             && this.paced.tightest.admitted <= this.paced.tightest.most()
             && this.ledger_ahead_ms <= LEDGER_AHEAD_MS_MAX
-            && this.changes.raise_ms <= CHANGE_MS_MAX
-            && this.changes.revoke_ms <= CHANGE_MS_MAX;
+            && !this.changes.were_late();
         this
     }
 
@@ -485,8 +493,9 @@ impl Verdict {
         let Changes {
             raise_ms,
             revoke_ms,
+            ..
         } = self.changes;
-        let late = if raise_ms.max(revoke_ms) > CHANGE_MS_MAX {
+        let late = if self.changes.were_late() {
             format!("  BROKEN: at most {CHANGE_MS_MAX} ms")
         } else {
             String::new()
@@ -601,6 +610,7 @@ mod tests {
                 changes: Changes {
                     raise_ms: self.changes.0,
                     revoke_ms: self.changes.1,
+                    are_judged: true,
                 },
             }
         }

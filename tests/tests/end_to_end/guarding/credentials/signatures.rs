@@ -6,6 +6,7 @@ use super::super::setup::Setup;
 use super::super::upstream;
 use super::signer::Signer;
 use crate::process::{DEADLINE, post, until};
+use crate::tools;
 use axum::Router;
 use axum::body::Body;
 use http_body_util::BodyExt;
@@ -243,6 +244,9 @@ fn is_refused(response: &Response, words: &str) {
 /// Starts a gateway with these edits to its recipe, and checks what must hold for every adapter.
 fn behind(name: &str, edits: &[(&str, &str)]) -> Option<(World, Gateway)> {
     let program = program(name)?;
+    if tools::is_missing("signer") {
+        return None;
+    }
     let mut world = World::start();
     let gateway = Gateway::start(&program, &world.setup, edits);
     world.behaves(name, world.setup.front);
@@ -285,6 +289,9 @@ fn haproxy() {
 
 #[test]
 fn the_proxy() {
+    if tools::is_missing("signer") {
+        return;
+    }
     let mut world = World::start();
     let front = world.setup.proxy;
     world.behaves("proxy", front);
@@ -347,6 +354,9 @@ fn the_proxy() {
 
 #[test]
 fn an_upstream_never_gets_the_whole_of_a_wrong_body() {
+    if tools::is_missing("signer") {
+        return;
+    }
     let mut world = World::start();
     let (arrivals, arrived) = mpsc::channel();
     let router = Router::new().fallback(async move |mut body: Body| {
@@ -372,6 +382,9 @@ fn an_upstream_never_gets_the_whole_of_a_wrong_body() {
 
 #[test]
 fn the_layer() {
+    if tools::is_missing("signer") {
+        return;
+    }
     let mut world = World::start();
     let (runtime, router) = (&world.setup.upstream.runtime, &world.setup.upstream.router);
     let config = EdgeConfig::parse(&world.setup.edge_settings()).unwrap();
@@ -391,6 +404,9 @@ fn the_layer() {
 
 #[test]
 fn the_http_api() {
+    if tools::is_missing("signer") {
+        return;
+    }
     let mut world = World::start();
     let api = world.setup.http;
     let ask = |endpoint: &str, body: &Value| {

@@ -1,10 +1,9 @@
 //! An independent implementation of RFC 9421: PyPI's `http-message-signatures`, in a child process.
 
+use crate::tools::{self, root};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::Once;
+use std::process::{Child, ChildStdout, Stdio};
 
 /// A running `tests/tools/signatures/sign.py`.
 pub(super) struct Signer {
@@ -16,17 +15,8 @@ pub(super) struct Signer {
 
 impl Signer {
     pub(super) fn start() -> Self {
-        static INSTALL: Once = Once::new();
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        INSTALL.call_once(|| {
-            let installed = Command::new(root.join(".ci/install-signer")).output();
-            let installed = installed.unwrap();
-            let errors = String::from_utf8_lossy(&installed.stderr);
-            assert!(installed.status.success(), ".ci/install-signer: {errors}");
-        });
-        let mut child = Command::new("python3")
-            .arg(root.join("tests/tools/signatures/sign.py"))
-            .env("PYTHONPATH", root.join("target/signer"))
+        let mut child = tools::python("signer")
+            .arg(root().join("tests/tools/signatures/sign.py"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::guarding::setup::{address, greeting, start_dev};
 use crate::process::{Exit, run, until};
+use crate::tools;
 use serde_json::json;
 use std::fs;
 use std::time::Duration;
@@ -21,6 +22,9 @@ fn catalog_with(provider: &Provider, origin: &str) -> String {
 
 #[test]
 fn an_opaque_token_is_introspected_once_and_an_imported_key_never() {
+    if tools::is_missing("oauth") {
+        return;
+    }
     let provider = Provider::start(&[]);
     let mut setup = start(&catalog_with(&provider, &provider.issuer));
     fs::write(
@@ -82,6 +86,9 @@ fn an_opaque_token_is_introspected_once_and_an_imported_key_never() {
 
 #[test]
 fn the_layer_refuses_a_revoked_token_and_throttles_guesses() {
+    if tools::is_missing("oauth") {
+        return;
+    }
     let provider = Provider::start(&[]);
     let setup = start(&catalog_with(&provider, &provider.issuer));
     let mut config = OAuthConfig::default();
@@ -108,6 +115,9 @@ fn the_layer_refuses_a_revoked_token_and_throttles_guesses() {
 
 #[test]
 fn dev_reads_its_secret_from_a_file_and_no_error_shows_it() {
+    if tools::is_missing("oauth") {
+        return;
+    }
     let (provider, dir) = (Provider::start(&[]), tempfile::tempdir().unwrap());
     let write = |name, text: &str| fs::write(dir.path().join(name), text).unwrap();
     write("catalog.toml", &catalog_with(&provider, &provider.issuer));

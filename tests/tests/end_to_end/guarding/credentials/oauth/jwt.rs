@@ -6,6 +6,7 @@ use super::{
 };
 use crate::guarding::recipes::{Gateway, program};
 use crate::process::{Exit, post, run, until};
+use crate::tools;
 use serde_json::{Value, json};
 use std::fs;
 use std::time::Instant;
@@ -24,6 +25,9 @@ fn sign(provider: &Provider, header: &Value, changes: &Value) -> String {
 
 #[test]
 fn a_token_is_verified_once_and_works_in_every_adapter() {
+    if tools::is_missing("oauth") {
+        return;
+    }
     let provider = Provider::start(&[]);
     let mut setup = start(&catalog(&provider, ""));
     setup.start_edge("", "");
@@ -68,6 +72,9 @@ fn a_token_is_verified_once_and_works_in_every_adapter() {
 
 #[test]
 fn only_genuine_and_current_tokens_pass() {
+    if tools::is_missing("oauth") {
+        return;
+    }
     let provider = Provider::start(&[]);
     let setup = start(&catalog(&provider, ""));
     let (front, rs256, unchanged) = (setup.second_proxy, json!({"alg": "RS256"}), json!({}));
@@ -130,6 +137,9 @@ fn only_genuine_and_current_tokens_pass() {
 
 #[test]
 fn keys_rotate_and_outlast_an_outage_of_their_provider() {
+    if tools::is_missing("oauth") {
+        return;
+    }
     let provider = Provider::start(&[]);
     let mut setup = start(&catalog(&provider, ""));
     // The edge inside `dev` refreshes its keys only every 5 minutes.
@@ -165,6 +175,9 @@ fn keys_rotate_and_outlast_an_outage_of_their_provider() {
 
 #[test]
 fn an_https_provider_needs_a_trusted_ca() {
+    if tools::is_missing("oauth") {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let certs = ["certs", "--dir", "id", "--cluster", "id", "--node", "1"];
     assert_eq!(run(dir.path(), &certs, &[]).exit(), Exit::Ok);

@@ -2,11 +2,11 @@
 
 use crate::guarding::client::Connection;
 use crate::process::{Process, post, until};
+use crate::tools::{self, root};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::sync::LazyLock;
 use std::time::SystemTime;
 use tempfile::TempDir;
 
@@ -14,16 +14,6 @@ use tempfile::TempDir;
 pub(super) const AUDIENCE: &str = "https://api.acme.example";
 /// The secret of the client `edge`, which introspects.
 pub(super) const EDGE_SECRET: &str = "top:s3cret +%/";
-
-/// The root of the repository, after the provider has been installed in it.
-static ROOT: LazyLock<&Path> = LazyLock::new(|| {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let script = root.join(".ci/install-oauth-provider");
-    let output = Command::new(&script).output().unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{script:?} failed: {errors}");
-    root
-});
 
 pub(super) struct Provider {
     pub(super) issuer: String,
@@ -37,9 +27,9 @@ impl Provider {
     pub(super) fn start(tls: &[&Path]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut node = Command::new("node");
-        node.arg(ROOT.join("tests/tools/oauth/provider.cjs"))
+        node.arg(root().join("tests/tools/oauth/provider.cjs"))
             .args(tls)
-            .env("NODE_PATH", ROOT.join("target/oauth/node_modules"));
+            .env("NODE_PATH", tools::directory("oauth").join("node_modules"));
         let mut process = Process::spawn(dir.path(), "provider", &mut node);
         let (issuer, control) = until("the provider to listen", || {
             process.must_run();

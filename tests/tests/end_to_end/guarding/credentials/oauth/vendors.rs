@@ -2,6 +2,7 @@
 
 use super::provider::{Provider, with};
 use super::{LICENSE, accepted, guide_blocks, is_invalid, start};
+use crate::tools;
 use serde_json::{Value, json};
 
 const TENANT: &str = "11111111-2222-3333-4444-555555555555";
@@ -109,6 +110,9 @@ fn cases() -> Vec<(&'static str, Vec<Case>)> {
 
 #[test]
 fn the_guides_settings_accept_access_tokens_and_refuse_id_tokens() {
+    if tools::is_missing("oauth") {
+        return;
+    }
     let (provider, blocks) = (Provider::start(&[]), guide_blocks());
     let block = |id: &str| {
         let start = format!("[[identity_provider]]\nid = \"{id}\"\n");

@@ -1,0 +1,68 @@
+//! Proves that every test with `#[ignore]` runs in a step of `cargo xtask ci` or `cargo xtask full`.
+
+use crate::run::root;
+use crate::steps::{CI, FULL, Step};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn rust_files(directory: &Path, found: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).expect("the directory can be read") {
+        let path = entry.expect("the directory can be read").path();
+        if path.is_dir() {
+            rust_files(&path, found);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            found.push(path);
+        }
+    }
+}
+
+/// True if the step runs the ignored tests of a file such as `crates/core/tests/suite/shares/messages.rs`.
+fn runs(step: &Step, file: &str) -> bool {
+    let Some((binary, module)) = file
+        .rsplit_once("/tests/")
+        .and_then(|(_, path)| path.trim_end_matches(".rs").split_once('/'))
+    else {
+        return false;
+    };
+    let filter = format!("{}::", module.replace('/', "::"));
+    let expected = ["--workspace", "--test", binary, "--", "--ignored", &filter];
+    step.args.ends_with(&expected)
+}
+
+#[test]
+fn every_ignored_test_runs_in_the_step_that_it_names() {
+    let mut files = Vec::new();
+    for directory in ["crates", "jepsen", "tests", "benches"] {
+        rust_files(&root().join(directory), &mut files);
+    }
+    let mut checked = 0;
+    for file in files {
+        let text = fs::read_to_string(&file).unwrap();
+        let file = file.to_str().unwrap();
+        for line in text
+            .lines()
+            .filter(|line| line.trim().starts_with("#[ignore"))
+        {
+            let names = |step: &&Step| line.contains(&format!("`cargo xtask {}`", step.name));
+            let step = CI.iter().chain(FULL).find(names);
+            assert!(
+                step.is_some_and(|step| runs(step, file)),
+                "{file}: {line} must name a step of `ci` or `full` that runs the ignored tests of this module"
+            );
+            checked += 1;
+        }
+    }
+    assert!(
+        checked > 0,
+        "no ignored test was found, so the search is broken"
+    );
+}
+
+#[test]
+fn a_step_with_another_filter_or_binary_does_not_count() {
+    let step = crate::steps::named("guesses").unwrap();
+    assert!(runs(step, "crates/edge/tests/suite/guessing.rs"));
+    assert!(!runs(step, "crates/edge/tests/suite/leases.rs"));
+    assert!(!runs(step, "crates/edge/tests/processes/guessing.rs"));
+    assert!(!runs(step, "crates/edge/src/guessing.rs"));
+}
