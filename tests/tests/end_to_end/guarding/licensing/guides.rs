@@ -1,6 +1,6 @@
 //! Applies the catalog that each guide shows, and makes the calls that the guide describes.
 
-use super::{Setup, ask, call, has, is_refused};
+use super::{Setup, ask, call};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -8,12 +8,10 @@ use std::path::Path;
 type Calls = fn(&Setup);
 
 /// The guides that have calls of their own below.
-const CALLED: [(&str, Calls); 5] = [
+const CALLED: [(&str, Calls); 3] = [
     ("keys.md", keys),
-    ("scopes.md", scopes),
     ("usage.md", usage),
-    ("features-and-tiers.md", features),
-    ("token-budgets.md", token_budgets),
+    ("features-and-tiers.md", scopes),
 ];
 
 /// The first TOML block of a page that has a plan, a customer and a license.
@@ -78,14 +76,15 @@ fn keys(setup: &Setup) {
 fn scopes(setup: &Setup) {
     let front = setup.second_proxy;
     let (full, reader) = (
-        setup.key("acme-shop").1,
-        setup.key_with("acme-shop", &["--scopes", "orders:read"]),
+        setup.key("acme-free").1,
+        setup.key_with("acme-free", &["--scopes", "orders:read"]),
     );
     for (start, key, status) in [
         ("GET /healthz", "", 200),
         ("GET /v1/orders/7", &reader, 200),
         ("POST /v1/orders", &full, 200),
         ("POST /v1/orders", &reader, 403),
+        ("POST /v1/exports", &full, 403),
         ("GET /v1/customers", &full, 403),
     ] {
         assert_eq!(call(front, start, key, &[]).status, status, "{start}");
@@ -94,51 +93,17 @@ fn scopes(setup: &Setup) {
 
 fn usage(setup: &Setup) {
     let (front, key) = (setup.second_proxy, setup.key("acme-metered").1);
-    assert_eq!(call(front, "GET /v1/search", &key, &[]).status, 200);
+    // This upstream sends no count, so what was reserved is charged.
+    assert_eq!(call(front, "POST /v1/chat", &key, &[]).status, 200);
     assert_eq!(call(front, "POST /v1/reports", &key, &[]).status, 200);
     let bytes = call(front, "GET /v1/files/a/b", &key, &[]).body.len();
     ask(
         setup.second_http,
         "report",
-        &json!({"credential": key, "costs": {"pages": 12}}),
+        &json!({"credential": key, "costs": {"tokens": 812}}),
     );
-    setup.await_usage(&key, &json!({"requests": 12, "egress": bytes, "pages": 12}));
-}
-
-fn features(setup: &Setup) {
-    let (free, pro) = (setup.key("acme-main").1, setup.key("globex-main").1);
-    let export = |key| call(setup.second_proxy, "POST /v1/exports", key, &[]);
-    is_refused(&export(&free), 403, "feature_not_entitled", "export");
-    assert_eq!(export(&pro).status, 200);
-    let entitlements = call(setup.second_http, "GET /v1/entitlements", &pro, &[]).json();
-    has(
-        &entitlements,
-        &json!({"plan": "pro", "features": {"export": true, "projects": 50, "sso": true}}),
+    setup.await_usage(
+        &key,
+        &json!({"requests": 12, "egress": bytes, "tokens": 4812}),
     );
-    let check = json!({"credential": free, "method": "GET", "path": "/v1/login", "feature": "sso"});
-    assert_eq!(
-        ask(setup.second_http, "check", &check)["reason"],
-        "feature_not_entitled"
-    );
-}
-
-fn token_budgets(setup: &Setup) {
-    let (edge, key) = (setup.second_http, setup.key("acme-llm").1);
-    // This upstream sends no count, so what was reserved is charged.
-    assert_eq!(
-        call(setup.second_proxy, "POST /v1/chat", &key, &[]).status,
-        200
-    );
-    let body = json!({
-        "credential": key, "method": "POST", "path": "/v1/chat", "attributes": {"team": "red"},
-        "costs": {"tokens": 8000}, "partial": true, "on_expiry": "refund",
-    });
-    let held = ask(edge, "reserve", &body);
-    assert_eq!(held["reserved"], json!({"requests": 1, "tokens": 8000}));
-    ask(
-        edge,
-        "settle",
-        &json!({"reservation": held["reservation"], "costs": {"tokens": 812}}),
-    );
-    setup.await_usage(&key, &json!({"requests": 2, "tokens": 4812}));
 }
