@@ -28,7 +28,28 @@ pub struct EdgeFile {
 }
 
 impl EdgeFile {
-    fn gateway(&self) -> GatewayConfig {
+    /// Makes relative paths start at `base`, and validates the settings.
+    pub(super) fn prepare(&mut self, base: &Path) -> Result<(), String> {
+        let tls = &mut self.edge.tls;
+        for path in [&mut tls.ca, &mut tls.certificate, &mut tls.key] {
+            *path = base.join(&*path);
+        }
+        if let Some(journal) = &mut self.edge.journal {
+            *journal = base.join(&*journal);
+        }
+        if let Some(ca) = self
+            .proxy
+            .as_mut()
+            .and_then(|proxy| proxy.upstream_ca.as_mut())
+        {
+            *ca = base.join(&*ca);
+        }
+        self.oauth.resolve_paths(base);
+        self.gateway().validate().map_err(|e| e.to_string())?;
+        self.edge.validate().map_err(|e| e.to_string())
+    }
+
+    pub(super) fn gateway(&self) -> GatewayConfig {
         let mut config = GatewayConfig::new(self.http.clone());
         config.grpc = self.grpc.clone();
         config.proxy = self.proxy.clone();
@@ -118,23 +139,7 @@ pub fn load(path: &Path) -> Result<EdgeFile, Failure> {
     let environment = Environment::read(EDGE_PREFIX).map_err(Failure::usage)?;
     let base = environment.base_directory(path).map_err(Failure::usage)?;
     let mut file: EdgeFile = environment.parse(&text).map_err(|e| wrong(&e))?;
-    let tls = &mut file.edge.tls;
-    for path in [&mut tls.ca, &mut tls.certificate, &mut tls.key] {
-        *path = base.join(&*path);
-    }
-    if let Some(journal) = &mut file.edge.journal {
-        *journal = base.join(&*journal);
-    }
-    if let Some(ca) = file
-        .proxy
-        .as_mut()
-        .and_then(|proxy| proxy.upstream_ca.as_mut())
-    {
-        *ca = base.join(&*ca);
-    }
-    file.oauth.resolve_paths(base);
-    file.gateway().validate().map_err(|e| wrong(&e))?;
-    file.edge.validate().map_err(|e| wrong(&e))?;
+    file.prepare(base).map_err(|e| wrong(&e))?;
     Ok(file)
 }
 

@@ -16,7 +16,7 @@ fn the_printed_commands_work_at_the_first_start_and_after_a_restart() {
     }
     let dir = tempfile::tempdir().unwrap();
     let mut keys = Vec::new();
-    for _ in 0..2 {
+    for signed_up in ["HTTP/1.1 201", "HTTP/1.1 409"] {
         let (dev, printed) = start_dev(dir.path(), &[]);
         assert!(
             printed.starts_with("Tollgate is guarding the sample API"),
@@ -36,7 +36,10 @@ fn the_printed_commands_work_at_the_first_start_and_after_a_restart() {
                 .output();
             String::from_utf8(output.unwrap().stdout).unwrap()
         });
-        let [allowed, missing, unpaid, hasty] = outputs.collect::<Vec<_>>().try_into().unwrap();
+        let [allowed, missing, unpaid, hasty, signup] =
+            outputs.collect::<Vec<_>>().try_into().unwrap();
+        assert!(signup.starts_with(signed_up), "{signup}");
+        assert_eq!(signup.contains("tg_live_"), keys.len() == 1, "{signup}");
         assert!(
             allowed.starts_with("HTTP/1.1 200") && allowed.contains("\"customer\": \"acme\""),
             "{allowed}"
@@ -187,6 +190,20 @@ fn wrong_options_are_explained() {
     dev(&["--upstream", "ftp://api"])
         .fails(Exit::Usage, &["--upstream must be an http or https URL"]);
     dev(&["--proxy-listen", "eighty"]).fails(Exit::Usage, &["127.0.0.1:8080"]);
+    dev(&["--admin-listen", "192.0.2.1:80"]).fails(Exit::Usage, &["loopback"]);
+    dev(&["--config", "none.toml"]).fails(Exit::Usage, &["none.toml"]);
+    let config = tempfile::NamedTempFile::new().unwrap();
+    let path = config.path().to_str().unwrap();
+    for (text, words) in [
+        ("[http", "TOML parse error"),
+        ("http = 3", "`http` must be a section"),
+        ("[http]\nlisen = 1", "lisen"),
+        ("[edge]\nmax_stale = \"1ms\"", "max_stale"),
+        ("[proxy]\nupstream = \"ftp://api\"", "proxy.upstream"),
+    ] {
+        fs::write(path, text).unwrap();
+        dev(&["--config", path]).fails(Exit::Usage, &[path, words]);
+    }
     assert_eq!(
         fs::read_dir(dir.path()).unwrap().count(),
         0,
@@ -195,6 +212,37 @@ fn wrong_options_are_explained() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = taken.local_addr().unwrap().to_string();
     dev(&["--proxy-listen", &taken]).fails(Exit::Failed, &[&taken, "--proxy-listen"]);
+    dev(&["--admin-listen", &taken]).fails(Exit::Failed, &[&taken, "--admin-listen"]);
+}
+
+#[test]
+fn a_configuration_file_sets_what_the_flags_leave_open() {
+    let (dir, upstream) = (tempfile::tempdir().unwrap(), Upstream::start());
+    let ports = tollgate_ports::Ports::claim(2).unwrap();
+    let (grpc, overridden) = (ports.addresses()[0], ports.addresses()[1]);
+    let config = format!(
+        "[edge]\ncluster = \"production\"\njournal = \"production.journal\"\n\
+         [http]\nlisten = \"{overridden}\"\nlegacy_headers = true\n\
+         [grpc]\nlisten = \"{grpc}\"\n\
+         [proxy]\nupstream = \"http://{}\"\n",
+        upstream.address
+    );
+    fs::write(dir.path().join("edge.toml"), config).unwrap();
+    let (dev, printed) = start_dev(dir.path(), &["--config", "edge.toml", "--output", "json"]);
+    let started = greeting(&printed);
+    assert_eq!(address(&started["grpc"]), grpc);
+    assert_ne!(address(&started["http"]), overridden);
+    assert!(started["signup"].as_str().unwrap().starts_with("curl "));
+    let key = bearer(started["key"]["credential"].as_str().unwrap());
+    let response = request(address(&started["proxy"]), "GET /", &[&key]);
+    assert!(
+        response.header("x-ratelimit-limit").is_some(),
+        "{response:?}"
+    );
+    assert_eq!(upstream.requests(), 1);
+    assert!(printed.contains("`edge.journal` is ignored"), "{printed}");
+    assert!(!dir.path().join("production.journal").exists());
+    dev.stop();
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod credentials;
 mod dev;
 mod licensing;
 mod listeners;
+mod manual;
 mod metered;
 mod overage;
 mod proxy;

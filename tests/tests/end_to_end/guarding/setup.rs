@@ -24,7 +24,14 @@ const PLANS: [(&str, &str); 6] = [
 ];
 
 /// Arguments that keep `tollgate dev` off the default ports, which another test may have.
-pub(super) const FREE_PORTS: [&str; 4] = ["--listen", "0", "--proxy-listen", "0"];
+pub(super) const FREE_PORTS: [&str; 6] = [
+    "--listen",
+    "0",
+    "--proxy-listen",
+    "0",
+    "--admin-listen",
+    "0",
+];
 
 /// Starts `tollgate dev`, and returns it with everything that it printed before it began to serve.
 pub(crate) fn start_dev(dir: &Path, arguments: &[&str]) -> (Process, String) {

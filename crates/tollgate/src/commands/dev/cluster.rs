@@ -6,7 +6,7 @@ use crate::cli::output::Failure;
 use crate::commands::{certs, cluster, server};
 use serde_json::json;
 use std::fs::{self, DirBuilder};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use tollgate_edge::EdgeConfig;
@@ -25,6 +25,9 @@ const APP_FILE: &str = "edge.toml";
 /// The name in the certificate of each administrative role.
 const ADMIN: &str = "admin";
 
+/// The port of the admin API, if it is free.
+const ADMIN_PORT: u16 = 8082;
+
 /// How long the certificates are valid. They are only used on loopback.
 const CERTIFICATE_DAYS: u32 = 3650;
 
@@ -38,8 +41,12 @@ pub(super) struct DevNode {
 }
 
 impl DevNode {
-    /// Creates what is missing in `dir`, and starts the node on free ports.
-    pub(super) async fn start(dir: &Path) -> Result<(Self, Server), Failure> {
+    /// Creates what is missing in `dir`, and starts the node. It leaves `edge_ports` to the edge.
+    pub(super) async fn start(
+        dir: &Path,
+        admin_listen: Option<SocketAddr>,
+        edge_ports: &[u16],
+    ) -> Result<(Self, Server), Failure> {
         let dir = create(dir).map_err(|error| {
             Failure::failed(format!(
                 "cannot create the data directory {}: {error}",
@@ -66,11 +73,15 @@ impl DevNode {
             .map_or_else(|| Ports::claim(1), Ok)
             .map_err(Failure::failed)?;
         let quic = ports.addresses()[0];
+        let (admin_listen, _claim) = match admin_listen {
+            Some(address) => (address, None),
+            None => preferably(ADMIN_PORT, edge_ports),
+        };
         let config = json!({
             "cluster": CLUSTER,
             "node": 1,
             "data_dir": text(&dir.join("node"))?,
-            "listen": { "quic": quic, "admin": "127.0.0.1:0" },
+            "listen": { "quic": quic, "admin": admin_listen },
             "admin": { "plain_http_on_loopback": true },
             "member": [{ "node": 1, "quic": quic }],
             "tls": tls_files(&tls, "node-1")?,
@@ -83,11 +94,11 @@ impl DevNode {
                 "another `tollgate dev` is using {}. Stop it, or choose another directory with --data",
                 dir.display()
             )),
-            error => server::failure(error),
+            error => super::with_flag_names(server::failure(error)),
         })?;
         // An edge that connects earlier is turned away, and would warn about it.
         server.serves().await;
-        let admin_address = server.admin();
+        let admin_address = super::greeting::reachable(server.admin());
         let admin = AdminClient::new(&Admin {
             addr: vec![admin_address],
             tls_dir: tls,
@@ -117,31 +128,49 @@ impl DevNode {
         raised.await.map(drop)
     }
 
-    /// The configuration of `dev`'s own edge.
-    pub(super) fn edge_config(&self) -> Result<EdgeConfig, Failure> {
-        let config = serde_json::from_value(self.edge_settings(EDGE)?).map_err(Failure::failed)?;
+    /// The configuration of `dev`'s own edge, which is `settings` with a connection to this node.
+    pub(super) fn edge_config(&self, settings: &EdgeConfig) -> Result<EdgeConfig, Failure> {
+        let own: EdgeConfig = serde_json::from_value(connection(&self.dir, self.quic, EDGE)?)
+            .map_err(Failure::failed)?;
         Ok(EdgeConfig {
+            cluster: own.cluster,
+            nodes: own.nodes,
+            tls: own.tls,
             journal: Some(self.dir.join("edge.journal")),
-            ..config
+            ..settings.clone()
         })
     }
 
     /// Writes the configuration with which an application can connect an edge of its own.
     pub(super) fn write_app_config(&self) -> Result<(), Failure> {
         let file = self.dir.join(APP_FILE);
-        let settings = toml::to_string(&self.edge_settings(APP_EDGE)?).map_err(Failure::failed)?;
+        let settings = toml::to_string(&connection(&self.dir, self.quic, APP_EDGE)?)
+            .map_err(Failure::failed)?;
         let note = "# For an application that embeds an edge. `tollgate dev` rewrites this file at each start.";
         fs::write(&file, format!("{note}\n{settings}"))
             .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))
     }
+}
 
-    fn edge_settings(&self, name: &str) -> Result<serde_json::Value, Failure> {
-        Ok(json!({
-            "cluster": CLUSTER,
-            "nodes": [{ "id": 1, "address": self.quic }],
-            "tls": tls_files(&self.dir.join("tls"), &format!("edge-{name}"))?,
-        }))
-    }
+/// The settings that connect the edge `name` to the node at `quic`, whose files are in `dir`.
+pub(super) fn connection(
+    dir: &Path,
+    quic: SocketAddr,
+    name: &str,
+) -> Result<serde_json::Value, Failure> {
+    Ok(json!({
+        "cluster": CLUSTER,
+        "nodes": [{ "id": 1, "address": quic }],
+        "tls": tls_files(&dir.join("tls"), &format!("edge-{name}"))?,
+    }))
+}
+
+/// A loopback address with `port` if that is free and not in `reserved`, and otherwise with port 0.
+/// The claim keeps another `dev` that starts at the same moment from choosing the port too.
+fn preferably(port: u16, reserved: &[u16]) -> (SocketAddr, Option<Ports>) {
+    let claim = Ports::claim_these(&[port]).filter(|_| !reserved.contains(&port));
+    let port = if claim.is_some() { port } else { 0 };
+    ((Ipv4Addr::LOCALHOST, port).into(), claim)
 }
 
 /// The node's port at the last start. Using it again lets embedded edges reconnect by themselves.
@@ -184,4 +213,32 @@ fn text(path: &Path) -> Result<String, Failure> {
         ))
     };
     path.to_str().map(str::to_owned).ok_or_else(not_utf8)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    #[test]
+    fn the_preferred_port_is_used_only_while_nothing_else_needs_it() {
+        // Neither the system nor other tests choose ports in this range.
+        let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok();
+        let listener = (14_000..15_000).find_map(bind).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        assert_eq!(preferably(port, &[]).0.port(), 0, "something listens there");
+        drop(listener);
+        assert_eq!(
+            preferably(port, &[port]).0.port(),
+            0,
+            "the edge is going to"
+        );
+        let (address, _claim) = preferably(port, &[]);
+        assert_eq!(address.port(), port);
+        assert_eq!(
+            preferably(port, &[]).0.port(),
+            0,
+            "another `dev` is going to"
+        );
+    }
 }

@@ -1,7 +1,6 @@
-//! The link to the console that `dev` prints, which carries an admin token.
+//! The admin token in the console link and the sign-up command that `dev` prints.
 //!
-//! The token is kept in the data directory, so that restarts do not pile up tokens. It is in the
-//! link's fragment, which a browser does not send to the server.
+//! The token is kept in the data directory, so that restarts do not pile up tokens.
 
 use super::cluster::DevNode;
 use crate::cli::output::{Failure, warn};
@@ -12,13 +11,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use tollgate_api::access::{CreateToken, CreatedToken, Me};
 use tollgate_core::admin::access::TOKEN_LIFETIME_MS_MAX;
 
-/// Returns the link. `dev` also works without it, so a failure is only a warning.
-pub(super) async fn link(node: &DevNode) -> Option<String> {
+/// Returns the token. `dev` also works without it, so a failure is only a warning.
+pub(super) async fn token(node: &DevNode) -> Option<String> {
     match find_or_create_token(node).await {
-        Ok(token) => Some(format!(
-            "http://{}/console#token={token}",
-            node.admin_address
-        )),
+        Ok(token) => Some(token),
         Err(failure) => {
             warn(format!("there is no link to the console: {failure}"));
             None

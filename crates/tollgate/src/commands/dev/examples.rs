@@ -1,8 +1,9 @@
-//! The curl commands that `dev` suggests. Each is tried on the edge first, without counting a request.
+//! The curl commands that `dev` suggests. Those with the key are tried on the edge first, without counting a request.
 
 use super::catalog::Catalog;
 use super::key::Key;
 use crate::cli::output::command_line;
+use serde_json::json;
 use std::net::SocketAddr;
 use tollgate_edge::{Decision, Edge, LimitKind, Reason, Request};
 
@@ -74,6 +75,23 @@ pub(super) async fn text(
         ));
     }
     text
+}
+
+/// A command that creates a customer on `plan`, with a license and a key.
+pub(super) fn signup(admin: SocketAddr, token: &str, plan: &str) -> String {
+    let body = json!({ "customer": { "id": "umbrella" }, "license": { "plan": plan }, "key": {}, "reason": "signed up" });
+    let words = [
+        "curl",
+        "-i",
+        "-H",
+        &format!("Authorization: Bearer {token}"),
+        "-H",
+        "Content-Type: application/json",
+        "-d",
+        &body.to_string(),
+        &format!("http://{admin}/admin/v1/signups"),
+    ];
+    command_line(words.map(str::to_owned))
 }
 
 /// How many quick requests are sure to run into a rate, if a small one applies.

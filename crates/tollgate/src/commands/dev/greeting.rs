@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use tollgate_edge::Edge;
-use tollgate_gateway::{Gateway, UpstreamUrl};
+use tollgate_gateway::Gateway;
 
 /// The state of a running `dev`. `--output json` prints it as it is.
 #[derive(Serialize)]
@@ -21,7 +21,9 @@ pub(super) struct Greeting {
     grpc: SocketAddr,
     admin: SocketAddr,
     /// The link that opens the console, with a token.
-    pub(super) console: Option<String>,
+    console: Option<String>,
+    /// A command that signs up a customer. `None` while there is no key, whose plan it uses.
+    signup: Option<String>,
     /// `None` for the sample API.
     upstream: Option<String>,
     /// `None` for the sample catalog.
@@ -30,6 +32,8 @@ pub(super) struct Greeting {
     key: Option<Key>,
     #[serde(skip)]
     examples: String,
+    #[serde(skip)]
+    token: Option<String>,
 }
 
 /// The address that a client on this machine uses to reach a listener.
@@ -47,20 +51,27 @@ impl Greeting {
         args: &Dev,
         gateway: &Gateway,
         node: &DevNode,
-        upstream: Option<&UpstreamUrl>,
+        upstream: Option<String>,
         key: Option<Key>,
+        token: Option<String>,
     ) -> Self {
+        let (http, admin) = (gateway.http_addr(), node.admin_address);
+        // The token is in the link's fragment, which a browser does not send to the server.
+        let link = |token| format!("http://{admin}/console#token={token}");
         Self {
-            proxy: reachable(gateway.proxy_addr().unwrap_or(args.proxy_listen)),
-            http: reachable(gateway.http_addr()),
-            grpc: reachable(gateway.grpc_addr().unwrap_or(args.grpc_listen)),
-            admin: node.admin_address,
-            console: None,
-            upstream: upstream.map(ToString::to_string),
+            // `dev` always opens all three listeners.
+            proxy: reachable(gateway.proxy_addr().unwrap_or(http)),
+            http: reachable(http),
+            grpc: reachable(gateway.grpc_addr().unwrap_or(http)),
+            admin,
+            console: token.as_ref().map(link),
+            signup: None,
+            upstream,
             catalog: args.catalog.as_ref().map(|path| path.display().to_string()),
             data: args.data.display().to_string(),
             key,
             examples: String::new(),
+            token,
         }
     }
 
@@ -120,5 +131,13 @@ impl Greeting {
             None => "/hello",
         };
         self.examples = examples::text(edge, catalog, self.key.as_ref(), self.proxy, path).await;
+        if let (Some(key), Some(token)) = (&self.key, &self.token) {
+            let signup = examples::signup(self.admin, token, &key.plan);
+            self.examples.extend([
+                "\n\nYour application signs up a customer like this:\n  ",
+                &signup,
+            ]);
+            self.signup = Some(signup);
+        }
     }
 }

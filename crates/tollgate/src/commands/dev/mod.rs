@@ -11,6 +11,7 @@ mod examples;
 mod greeting;
 mod key;
 mod sample_api;
+mod settings;
 
 use super::edge;
 use crate::cli::output::{Failure, Format, show};
@@ -19,14 +20,13 @@ use clap::Args;
 use cluster::DevNode;
 use discovery::Running;
 use greeting::Greeting;
+use settings::Settings;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 use tollgate_edge::Edge;
-use tollgate_gateway::{
-    Gateway, GatewayConfig, GatewayError, GrpcConfig, HttpSettings, ProxyConfig, UpstreamUrl,
-};
+use tollgate_gateway::{Gateway, GatewayError};
 
 /// How long the edge may take to connect to the node. Only a fault makes it take this long.
 const START_DEADLINE: Duration = Duration::from_secs(30);
@@ -44,15 +44,23 @@ pub struct Dev {
     #[arg(long, value_name = "URL")]
     #[allow(rustdoc::bare_urls, reason = "this is a help text")]
     pub upstream: Option<String>,
-    /// Where the edge's HTTP API listens, for applications and for gateways that use forward auth.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8081", value_parser = listen_address)]
-    pub listen: SocketAddr,
-    /// Where the guarded API is served.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8080", value_parser = listen_address)]
-    pub proxy_listen: SocketAddr,
+    /// A file with any settings of an edge. Flags win over it, and `dev` connects the edge to its own node.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Where the edge's HTTP API listens, for applications and for gateways that use forward auth. The default
+    /// is 127.0.0.1:8081.
+    #[arg(long, value_name = "ADDRESS", value_parser = listen_address)]
+    pub listen: Option<SocketAddr>,
+    /// Where the guarded API is served. The default is 127.0.0.1:8080.
+    #[arg(long, value_name = "ADDRESS", value_parser = listen_address)]
+    pub proxy_listen: Option<SocketAddr>,
     /// Where Envoy's ext_authz service listens. By default a free port is chosen.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0", hide_default_value = true, value_parser = listen_address)]
-    pub grpc_listen: SocketAddr,
+    #[arg(long, value_name = "ADDRESS", value_parser = listen_address)]
+    pub grpc_listen: Option<SocketAddr>,
+    /// Where the admin API and the console listen. The default is 127.0.0.1:8082 if that is free, and
+    /// otherwise a free port.
+    #[arg(long, value_name = "ADDRESS", value_parser = admin_address)]
+    pub admin_listen: Option<SocketAddr>,
     /// The directory for the ledger, the certificates and the printed key.
     #[arg(long, value_name = "DIR", default_value = discovery::DIRECTORY)]
     pub data: PathBuf,
@@ -74,6 +82,15 @@ fn listen_address(text: &str) -> Result<SocketAddr, String> {
         })
 }
 
+/// Reads the admin address. The printed link and commands use plain HTTP, which only loopback peers may speak.
+fn admin_address(text: &str) -> Result<SocketAddr, String> {
+    let address = listen_address(text)?;
+    if address.ip().is_loopback() || address.ip().is_unspecified() {
+        return Ok(address);
+    }
+    Err("expected a loopback address, or 0.0.0.0 with a port for all interfaces".to_owned())
+}
+
 /// Runs the command until SIGTERM or Ctrl-C.
 ///
 /// # Errors
@@ -81,15 +98,14 @@ fn listen_address(text: &str) -> Result<SocketAddr, String> {
 /// the node or the edge fails.
 pub async fn run(format: Format, args: &Dev) -> Result<(), Failure> {
     let terminated = pin!(super::terminated()?);
-    let upstream = args.upstream.as_deref().map(str::parse).transpose();
-    let upstream = upstream.map_err(|error| with_flag_names(Failure::usage(error)))?;
+    let settings = Settings::read(args).await?;
     let catalog = Catalog::read(args.catalog.as_deref())?;
     tollgate_gateway::raise_open_file_limit();
 
-    let (node, server) = DevNode::start(&args.data).await?;
+    let (node, server) = DevNode::start(&args.data, args.admin_listen, &settings.ports()).await?;
     let stop_node = server.stopper();
     let serving = async {
-        let served = serve(format, args, &node, catalog, upstream, terminated).await;
+        let served = serve(format, args, &node, catalog, &settings, terminated).await;
         stop_node();
         served
     };
@@ -107,13 +123,13 @@ async fn serve(
     args: &Dev,
     node: &DevNode,
     mut catalog: Catalog,
-    upstream: Option<UpstreamUrl>,
+    settings: &Settings,
     terminated: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<(), Failure> {
     node.raise_cluster_version().await?;
     node.write_app_config()?;
-    let edge = edge::connect(node.edge_config()?).await?;
-    let (gateway, mut greeting) = match start(args, node, &edge, &mut catalog, upstream).await {
+    let edge = edge::connect(node.edge_config(&settings.edge)?).await?;
+    let (gateway, mut greeting) = match start(args, node, &edge, &mut catalog, settings).await {
         Ok(started) => started,
         Err(failure) => {
             edge.close(DRAIN_TIMEOUT).await;
@@ -140,20 +156,9 @@ async fn start(
     node: &DevNode,
     edge: &Edge,
     catalog: &mut Catalog,
-    upstream: Option<UpstreamUrl>,
+    settings: &Settings,
 ) -> Result<(Gateway, Greeting), Failure> {
-    let target = match upstream.clone() {
-        Some(url) => url,
-        None => sample_api::start().await?,
-    };
-    let mut config = GatewayConfig::new(HttpSettings::new(args.listen));
-    config.http.drain_timeout = DRAIN_TIMEOUT;
-    config.grpc = Some(GrpcConfig::new(args.grpc_listen));
-    config.proxy = Some(ProxyConfig::new(args.proxy_listen, target));
-    if let Some(file) = &args.oauth_config {
-        config.oauth = edge::load_oauth(file)?;
-    }
-    let gateway = Gateway::open(edge.clone(), &config).map_err(|error| match error {
+    let gateway = Gateway::open(edge.clone(), &settings.gateway).map_err(|error| match error {
         GatewayError::Setting(_) => with_flag_names(Failure::usage(error)),
         _ => with_flag_names(Failure::failed(error)),
     })?;
@@ -165,8 +170,8 @@ async fn start(
     }
     catalog.apply_at_start(node.admin()).await?;
     let key = key::find_or_create(node, edge, catalog).await?;
-    let mut greeting = Greeting::new(args, &gateway, node, upstream.as_ref(), key);
-    greeting.console = console::link(node).await;
+    let token = console::token(node).await;
+    let mut greeting = Greeting::new(args, &gateway, node, settings.upstream.clone(), key, token);
     greeting.find_examples(edge, catalog).await;
     Ok((gateway, greeting))
 }
@@ -177,6 +182,7 @@ fn with_flag_names(mut failure: Failure) -> Failure {
         ("`http.listen`", "--listen"),
         ("`proxy.listen`", "--proxy-listen"),
         ("`grpc.listen`", "--grpc-listen"),
+        ("`listen.admin`", "--admin-listen"),
         ("`proxy.upstream`", "--upstream"),
     ] {
         failure.message = failure.message.replace(setting, flag);

@@ -6,7 +6,6 @@
 )]
 
 mod api;
-mod guides;
 mod limits;
 mod routes;
 mod settling;
