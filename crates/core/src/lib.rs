@@ -22,6 +22,11 @@
 //!
 //! Read [`ledger`] first, then [`quota::issuer`], then [`quota::lessee`]. The glossary is in
 //! `docs/concepts.md`, and the invariants are listed in `docs/internals/ARCHITECTURE.md`.
+//!
+//! This crate is internal. Applications use `tollgate-edge`, which re-exports the types they need.
+
+// Clippy and `cargo xtask docs` still see the items, so that their documentation is checked.
+#![cfg_attr(not(any(clippy, internal_docs)), doc(hidden))]
 
 pub mod backtest;
 pub mod base;
@@ -34,7 +39,8 @@ pub mod protocol;
 pub mod quota;
 pub mod shares;
 
-// Short paths for other crates. They are public API. Code in this crate uses the full paths.
+// Short paths for other crates. Released programs use them, so they stay. Code in this crate uses
+// the full paths.
 pub use base::{digest, duration, hex, ids, table, tagged, time};
 pub use catalog::file;
 pub use cluster::{guarded_clock, placement};

@@ -31,6 +31,11 @@
 //! that fails if the ordering is weakened.
 //!
 //! Start with `quota.rs` and `take.rs`, then read `share.rs` and `rate.rs`.
+//!
+//! This crate is internal. Applications use `tollgate-edge`, which re-exports the types they need.
+
+// Clippy and `cargo xtask docs` still see the items, so that their documentation is checked.
+#![cfg_attr(not(any(clippy, internal_docs)), doc(hidden))]
 
 mod block;
 mod contacts;

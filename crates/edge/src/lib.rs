@@ -39,6 +39,42 @@ pub use handle::{
     Call, CallerId, Checks, Decision, Edge, EdgeError, FakeEdge, Guess, InFlight, Reservation,
 };
 
+/// The types from Tollgate's internal crates that appear in the API of this crate and of
+/// `tollgate-gateway`. They are as stable as that API.
+///
+/// [`compose`](types::compose) makes the keys that a [`FakeEdge`] takes.
+pub mod types {
+    #[doc(inline)]
+    pub use tollgate_core::{
+        account::{Environment, Name, NameError, Per},
+        catalog::{Allowance, LicenseStatus, Overage, Pace, Quota},
+        credential::{Composed, RANDOM_BYTES, compose},
+        identity::{AcceptedCredentials, IdentityProvider, SignatureAlgorithm, Verifier},
+        ids::{Boot, Incarnation, NodeId, Revision, SessionId, Slot, Units},
+        model::public_key::PublicKeyError,
+        model::window::{FixedLength, Window, WindowError},
+        rate::{Rate, RateError},
+        routes::{
+            ChargeOn, Conflict, Measure, MeasureError, NoRoute, Pattern, PatternError, Route,
+            Router,
+        },
+        tariff::Denied,
+        terms::{
+            AfterCrash, CallerTerms, Ending, Feature, LimitTerms, Network, NetworkError, PlanTerms,
+            Scope, ScopeError, Seats,
+        },
+        time::LedgerTime,
+    };
+    #[doc(inline)]
+    pub use tollgate_wire::{
+        codec::{DecodeError, EncodeError},
+        identity::{IdentityError, PeerIdentity, Role},
+        quic::ListenError,
+        record::{RecordReadError, RecordTooLong},
+        tls::TlsError,
+    };
+}
+
 /// Internals for this workspace's tests and benchmarks. They may change at any time.
 #[doc(hidden)]
 pub mod internals {

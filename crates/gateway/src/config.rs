@@ -2,6 +2,7 @@
 
 use crate::auth::oauth::OAuthConfig;
 use crate::auth::signature::Policy;
+use crate::features::Features;
 use crate::guard::{
     AbuseGuard, HeaderRules, MANY_NETWORKS_DEFAULT, PenaltyBoxConfig, SettingError,
 };
@@ -145,6 +146,7 @@ impl GatewayConfig {
     /// # Errors
     /// Returns a [`SettingError`] that names the first setting that is wrong.
     pub fn validate(&self) -> Result<(), SettingError> {
+        Features::BUILT.check(self)?;
         self.http.header_rules()?;
         self.http.abuse_guard()?;
         self.oauth.validate()?;

@@ -5,8 +5,9 @@ use crate::auth::Authenticator;
 use crate::config::GatewayConfig;
 use crate::guard::SettingError;
 use crate::layer::TollgateLayer;
+use crate::open_files;
+#[cfg(feature = "proxy")]
 use crate::proxy::Proxy;
-use crate::{envoy, open_files};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -42,6 +43,7 @@ pub struct Gateway {
     state: Arc<AppState<Edge>>,
     http: Listener,
     grpc: Option<Listener>,
+    #[cfg(feature = "proxy")]
     proxy: Option<(Listener, Proxy)>,
     drain_delay: Duration,
     drain_timeout: Duration,
@@ -75,6 +77,7 @@ impl Gateway {
             .as_ref()
             .map(|grpc| bind("grpc.listen", grpc.listen, limits));
         let authenticator = Arc::new(Authenticator::new(&config.oauth)?);
+        #[cfg(feature = "proxy")]
         let proxy = config.proxy.as_ref().map(|proxy| {
             // Each client needs a second descriptor for the upstream, and idle ones stay in a pool.
             let pooled = descriptors / 5;
@@ -89,13 +92,16 @@ impl Gateway {
             let service = Proxy::new(proxy, &layer, pooled)?;
             Ok::<_, GatewayError>((bind("proxy.listen", proxy.listen, limits)?, service))
         });
-        let (grpc, proxy) = (grpc.transpose()?, proxy.transpose()?);
+        let grpc = grpc.transpose()?;
+        #[cfg(feature = "proxy")]
+        let proxy = proxy.transpose()?;
         let mut state = AppState::new(edge, rules, Some(http.slots()));
         state.authenticator = authenticator;
         state.allows_license_checks = config.http.allow_license_checks;
         state.abuse = abuse;
         Ok(Self {
             grpc,
+            #[cfg(feature = "proxy")]
             proxy,
             state: Arc::new(state),
             http,
@@ -119,7 +125,11 @@ impl Gateway {
     /// The address of the reverse proxy, if it is configured.
     #[must_use]
     pub fn proxy_addr(&self) -> Option<SocketAddr> {
-        self.proxy.as_ref().map(|(listener, _)| listener.address())
+        #[cfg(feature = "proxy")]
+        if let Some((listener, _)) = &self.proxy {
+            return Some(listener.address());
+        }
+        None
     }
 
     /// Serves until `stop` completes, then shuts down gracefully.
@@ -147,19 +157,20 @@ impl Gateway {
                 let _ = closing.changed().await;
             }
         };
-        let (grpc_closed, proxy_closed) = (closed(), closed());
         let http = self.http.serve(api::service(self.state.clone()), closed());
-        let grpc = async move {
-            if let Some(listener) = self.grpc {
-                envoy::serve(self.state, listener, self.drain_timeout, grpc_closed).await;
-            }
-        };
-        let proxy = async move {
-            if let Some((listener, proxy)) = self.proxy {
-                proxy.serve(listener, proxy_closed).await;
-            }
-        };
         Box::pin(async move {
+            let grpc = async {
+                #[cfg(feature = "envoy")]
+                if let Some(listener) = self.grpc {
+                    crate::envoy::serve(self.state, listener, self.drain_timeout, closed()).await;
+                }
+            };
+            let proxy = async {
+                #[cfg(feature = "proxy")]
+                if let Some((listener, proxy)) = self.proxy {
+                    proxy.serve(listener, closed()).await;
+                }
+            };
             tokio::join!(http, grpc, proxy);
         })
     }

@@ -6,6 +6,11 @@
 //! * [`metrics`] builds the page that Prometheus scrapes.
 //!
 //! This is a crate of its own so that the embeddable edge library does not depend on hyper.
+//!
+//! This crate is internal. Applications use `tollgate-edge`, which re-exports the types they need.
+
+// Clippy and `cargo xtask docs` still see the items, so that their documentation is checked.
+#![cfg_attr(not(any(clippy, internal_docs)), doc(hidden))]
 
 mod listener;
 pub mod metrics;

@@ -7,6 +7,11 @@
 //!
 //! The entry points return boxed futures, because an `async fn` would be compiled again, together
 //! with openraft, in every crate that awaits it.
+//!
+//! This crate is internal. Applications use `tollgate-edge`, which re-exports the types they need.
+
+// Clippy and `cargo xtask docs` still see the items, so that their documentation is checked.
+#![cfg_attr(not(any(clippy, internal_docs)), doc(hidden))]
 
 #[cfg(not(unix))]
 compile_error!(

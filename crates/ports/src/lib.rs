@@ -7,6 +7,11 @@
 //! Two things protect a reserved port. It lies outside the range from which the system assigns
 //! ports. It is also claimed by a second socket, which only one process can hold and which is
 //! released however that process ends. `linux.rs` and `portable.rs` provide both.
+//!
+//! This crate is internal. Applications use `tollgate-edge`, which re-exports the types they need.
+
+// Clippy and `cargo xtask docs` still see the items, so that their documentation is checked.
+#![cfg_attr(not(any(clippy, internal_docs)), doc(hidden))]
 
 #[cfg(target_os = "linux")]
 mod linux;

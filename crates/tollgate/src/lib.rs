@@ -13,6 +13,11 @@
 //!
 //! Two imports point upwards. [`cli::args`] names the options of `dev` and `init`, which are
 //! defined with those commands, and [`harness::local_cluster`] uses [`commands::certs`].
+//!
+//! This crate is internal. Applications use `tollgate-edge`, which re-exports the types they need.
+
+// Clippy and `cargo xtask docs` still see the items, so that their documentation is checked.
+#![cfg_attr(not(any(clippy, internal_docs)), doc(hidden))]
 
 pub mod admin;
 pub mod chaos;
@@ -22,7 +27,7 @@ pub mod harness;
 pub mod logs;
 pub mod program;
 
-// These paths are part of the released API.
+// The paths under which these modules were released.
 pub use admin::{client as admin_client, diff as difference, responses as watch};
 pub use cli::{args, audit_file, host, output};
 pub use harness::{load, local_cluster};

@@ -7,6 +7,11 @@
 //! Start with [`codec`] (values as bytes), [`frame`] (bytes on a stream) and [`record`] (bytes in
 //! an append-only file). Then read [`identity`], [`tls`] and [`quic`]. The HTTP server is in
 //! `tollgate-http`, which uses the timeout in [`first_bytes`].
+//!
+//! This crate is internal. Applications use `tollgate-edge`, which re-exports the types they need.
+
+// Clippy and `cargo xtask docs` still see the items, so that their documentation is checked.
+#![cfg_attr(not(any(clippy, internal_docs)), doc(hidden))]
 
 pub mod address;
 pub mod certs;

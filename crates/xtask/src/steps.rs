@@ -178,6 +178,19 @@ pub(crate) const CI: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "features",
+        shows: "the gateway compiles without a warning with no feature, and with each one alone",
+        // `--examples` brings in the dev-dependencies, which make all rounds share their dependencies.
+        program: "sh",
+        args: &[
+            "-c",
+            "for feature in '' envoy oauth proxy tonic; do \
+             cargo clippy -p tollgate-gateway --lib --examples --no-default-features \
+             --features \"$feature\" -- -D warnings || exit; done",
+        ],
+        ..CARGO
+    },
+    Step {
         name: "docs",
         shows: "the API documentation builds, and its links resolve",
         args: &[
@@ -186,10 +199,11 @@ pub(crate) const CI: &[Step] = &[
             "--no-deps",
             "--document-private-items",
         ],
-        // The documentation is for contributors, so it may link to private items.
+        // The documentation is for contributors, so it shows the internal crates and may link to
+        // private items.
         env: &[(
             "RUSTDOCFLAGS",
-            "-D warnings -A rustdoc::private-intra-doc-links",
+            "--cfg internal_docs -D warnings -A rustdoc::private-intra-doc-links",
         )],
         ..CARGO
     },
@@ -582,6 +596,13 @@ const BY_HAND: &[Step] = &[
         env: &[("REWRITE", "1"), ("UPDATE_EXPECT", "1")],
         success: Success::RanTests,
         ..CARGO
+    },
+    Step {
+        name: "list-api",
+        shows: "adds new items of the supported Rust API to its listing, and never removes one",
+        args: &["test", "--workspace", "--test", "rules", "supported_api::"],
+        env: &[("UPDATE_API", "1")],
+        ..TESTS
     },
     Step {
         name: "planted",

@@ -161,9 +161,15 @@ fn cargo(arguments: &[&str]) -> String {
 
 /// The names of all crates below `package` in a build of the product.
 fn below(package: &str) -> BTreeSet<String> {
-    let tree = cargo(&[
+    below_with(package, &[])
+}
+
+/// The names of all crates below `package` when Cargo is given these flags for features.
+fn below_with(package: &str, flags: &[&str]) -> BTreeSet<String> {
+    let command = [
         "tree", "-p", package, "--edges", "normal", "--prefix", "none", "--format", "{p}",
-    ]);
+    ];
+    let tree = cargo(&[&command, flags].concat());
     let mut names: BTreeSet<String> = tree
         .lines()
         .filter_map(|line| line.split(' ').next())
@@ -241,6 +247,33 @@ fn nothing_forbidden_is_below() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn each_feature_of_the_gateway_brings_only_its_own_dependencies() {
+    let optional = [
+        "envoy-types",
+        "hyper-rustls",
+        "jsonwebtoken",
+        "prost",
+        "tonic",
+    ];
+    let present = |flags: &[&str]| {
+        let below = below_with("tollgate-gateway", flags);
+        let present = optional.into_iter().filter(|name| below.contains(*name));
+        present.collect::<Vec<_>>()
+    };
+    assert_eq!(present(&[]), optional, "every feature is on by default");
+    for (feature, expected) in [
+        ("", &[][..]),
+        ("envoy", &["envoy-types", "prost", "tonic"]),
+        ("oauth", &["hyper-rustls", "jsonwebtoken"]),
+        ("proxy", &["hyper-rustls"]),
+        ("tonic", &["tonic"]),
+    ] {
+        let flags = ["--no-default-features", "--features", feature];
+        assert_eq!(present(&flags), expected, "with the features [{feature}]");
+    }
 }
 
 fn is_of_family(name: &str, family: &str) -> bool {

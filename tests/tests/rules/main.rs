@@ -5,3 +5,4 @@ mod arrows;
 mod bans;
 mod layers;
 mod released_api;
+mod supported_api;

@@ -2,15 +2,15 @@
 
 use std::process::Command;
 
-/// Cargo builds `programs/released_api.rs` before this test, so a break fails the build.
+/// Cargo builds the files in `programs/` before this test, so a break fails the build.
 #[test]
-fn a_program_for_the_released_api_builds_and_runs() {
-    let output = Command::new(env!("CARGO_BIN_EXE_released-api"))
-        .output()
-        .unwrap();
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+fn a_program_for_each_released_api_builds_and_runs() {
+    for program in [
+        env!("CARGO_BIN_EXE_released-api"),
+        env!("CARGO_BIN_EXE_released-api-0-2"),
+    ] {
+        let output = Command::new(program).output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{program}: {errors}");
+    }
 }

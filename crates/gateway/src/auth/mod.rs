@@ -4,8 +4,18 @@
 //! edge gets the resulting [`Identity`]. A failure is an identity too, so that the edge decides and
 //! counts every request in the same way, and a public route stays open.
 
+#[cfg(feature = "oauth")]
 pub(crate) mod oauth;
+/// The types of the configuration exist with every set of features.
+#[cfg(not(feature = "oauth"))]
+pub(crate) mod oauth {
+    mod config;
+    pub(crate) use super::without_oauth::Tokens;
+    pub use config::{IntrospectionClient, OAuthConfig};
+}
 pub(crate) mod signature;
+#[cfg(any(test, not(feature = "oauth")))]
+mod without_oauth;
 
 use crate::guard::SettingError;
 use std::net::IpAddr;

@@ -23,8 +23,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tollgate_edge::{Edge, InFlight};
-use tonic::Code;
-use tonic::transport::server::TcpConnectInfo;
+#[cfg(feature = "tonic")]
+use tonic::{Code, transport::server::TcpConnectInfo};
 use tower::{Layer, Service};
 
 /// Checks every request with an [`Edge`] before the inner service sees it.
@@ -265,17 +265,19 @@ where
     }
 }
 
+#[cfg(feature = "tonic")]
 impl<S: tonic::server::NamedService> tonic::server::NamedService for Tollgate<S> {
     const NAME: &'static str = S::NAME;
 }
 
 /// The address at the other end of a request's connection.
 pub(crate) fn peer(extensions: &Extensions) -> Option<SocketAddr> {
-    let axum = extensions
+    let peer = extensions
         .get::<ConnectInfo<SocketAddr>>()
         .map(|info| info.0);
-    axum.or_else(|| extensions.get::<TcpConnectInfo>()?.remote_addr())
-        .or_else(|| extensions.get::<SocketAddr>().copied())
+    #[cfg(feature = "tonic")]
+    let peer = peer.or_else(|| extensions.get::<TcpConnectInfo>()?.remote_addr());
+    peer.or_else(|| extensions.get::<SocketAddr>().copied())
 }
 
 /// The content type of a request, if it is a gRPC call.
@@ -292,6 +294,7 @@ fn grpc_type(request: &Parts) -> Option<HeaderValue> {
 }
 
 /// The response to a refused request. gRPC clients expect a 200 with the error in its headers.
+#[cfg(feature = "tonic")]
 fn refusal(problem: Problem, grpc_type: Option<HeaderValue>) -> Response<String> {
     let Some(grpc) = grpc_type else {
         return problem.into_http();
@@ -304,7 +307,14 @@ fn refusal(problem: Problem, grpc_type: Option<HeaderValue>) -> Response<String>
     response
 }
 
+/// The response to a refused request. A gRPC client derives its error from the HTTP status.
+#[cfg(not(feature = "tonic"))]
+fn refusal(problem: Problem, _grpc_type: Option<HeaderValue>) -> Response<String> {
+    problem.into_http()
+}
+
 /// The gRPC status code that corresponds to the HTTP status of a refusal.
+#[cfg(feature = "tonic")]
 pub(crate) fn grpc_code(status: StatusCode) -> Code {
     match status {
         StatusCode::BAD_REQUEST => Code::InvalidArgument,

@@ -22,9 +22,15 @@ pub(super) fn access(head: &Parts, body: &dyn Any) -> BodyAccess {
     fn is_empty(body: &impl Body) -> bool {
         body.is_end_stream() || body.size_hint().exact() == Some(0)
     }
+    #[cfg(feature = "tonic")]
+    if let Some(body) = body.downcast_ref::<tonic::body::Body>() {
+        return if is_empty(body) {
+            BodyAccess::Empty
+        } else {
+            BodyAccess::Verifiable
+        };
+    }
     let (is_empty, otherwise) = if let Some(body) = body.downcast_ref::<axum::body::Body>() {
-        (is_empty(body), BodyAccess::Verifiable)
-    } else if let Some(body) = body.downcast_ref::<tonic::body::Body>() {
         (is_empty(body), BodyAccess::Verifiable)
     } else if let Some(body) = body.downcast_ref::<hyper::body::Incoming>() {
         (is_empty(body), BodyAccess::Opaque)
@@ -62,10 +68,13 @@ impl Mismatch {
 /// Wraps a body that [`access`] found to be verifiable.
 pub(super) fn verify(body: &mut dyn Any, digest: ContentDigest) -> Mismatch {
     let mismatch = Mismatch::default();
+    #[cfg(feature = "tonic")]
+    if let Some(body) = body.downcast_mut::<tonic::body::Body>() {
+        *body = tonic::body::Body::new(Verified::new(take(body), digest, mismatch.clone()));
+        return mismatch;
+    }
     if let Some(body) = body.downcast_mut::<axum::body::Body>() {
         *body = axum::body::Body::new(Verified::new(take(body), digest, mismatch.clone()));
-    } else if let Some(body) = body.downcast_mut::<tonic::body::Body>() {
-        *body = tonic::body::Body::new(Verified::new(take(body), digest, mismatch.clone()));
     } else {
         unreachable!("a digest is returned only for a body that can be wrapped");
     }

@@ -37,15 +37,18 @@ pub(super) fn observe(body: &mut dyn Any) -> Option<Arc<Uploaded>> {
             body: body_before,
             uploaded,
         });
-    } else {
-        let body = body.downcast_mut::<tonic::body::Body>()?;
+        return Some(shared);
+    }
+    #[cfg(feature = "tonic")]
+    if let Some(body) = body.downcast_mut::<tonic::body::Body>() {
         let body_before = take(body);
         *body = tonic::body::Body::new(Observed {
             body: body_before,
             uploaded,
         });
+        return Some(shared);
     }
-    Some(shared)
+    None
 }
 
 struct Observed<B> {
