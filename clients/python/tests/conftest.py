@@ -49,6 +49,7 @@ def edge(tmp_path_factory):
                 url="http://" + json.loads(printed + "}")["http"],
                 key=key["credential"],
                 key_id=key["key"],
+                test_key=until(lambda: create_key("acme-shop", "--environment", "test"))["credential"],
                 signing=until(lambda: create_key("acme-shop", "--signing", "hmac-sha256")),
                 suspended=until(lambda: create_key("acme-suspended"))["credential"],
             )

@@ -114,6 +114,14 @@ def test_the_handler_gets_the_identity_but_no_key_or_forged_header(edge, serve):
 
 
 @pytest.mark.parametrize("reserve", [None, always])
+def test_the_handler_is_told_the_environment(edge, serve, reserve):
+    api = f"http://{serve(application(Watched(edge.url), reserve=reserve))}/api"
+    for key, environment, forged in [(edge.key, "live", "test"), (edge.test_key, "test", "live")]:
+        seen = ask(f"{api}/orders/7", {"X-API-Key": key, "X-Tollgate-Environment": forged}).json()
+        assert seen["caller"]["environment"] == seen["headers"]["x-tollgate-environment"] == environment
+
+
+@pytest.mark.parametrize("reserve", [None, always])
 def test_refusals_are_those_of_forward_auth(edge, serve, reserve):
     address = serve(application(Watched(edge.url), reserve=reserve, fail="open"))
     key = {"x-api-key": edge.key}

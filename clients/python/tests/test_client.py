@@ -28,13 +28,14 @@ def test_every_endpoint(edge):
 
             held = (await decided(lambda: client.reserve(**chat)))["reservation"]
             assert (await decided(lambda: client.extend(held, costs={"tokens": 5})))["reserved"]["tokens"] == 505
-            assert await client.settle(held, {"tokens": 7}) == {"settled": 1, "costs": {"requests": 1, "tokens": 7}}
+            settled = await client.settle(held, {"tokens": 7})
+            assert settled == {"settled": 1, "costs": {"requests": 1, "tokens": 7}, "environment": "live"}
             with pytest.raises(EdgeError) as raised:
                 await client.settle(held)
             assert (raised.value.status, raised.value.problem["type"]) == (404, "/problems/no-such-reservation")
 
             held = (await decided(lambda: client.reserve(**chat)))["reservation"]
-            assert await client.release(held) == {"settled": 0}
+            assert await client.release(held) == {"settled": 0, "environment": "live"}
 
     asyncio.run(story())
 

@@ -71,10 +71,13 @@ class Caller:
     reserved: dict[str, int] = field(default_factory=dict)
     usage: dict[str, int] = field(default_factory=dict)
     """The handler puts the real costs of a reserved request here, by meter."""
+    environment: str | None = None
+    """Either `live` or `test`. A test key is never billed, so do the real work only for `live`."""
 
     def headers(self) -> Headers:
         """The X-Tollgate-* headers that a gateway would give the application."""
-        values = {name: getattr(self, name) for name in ("customer", "license", "plan", "key", "user", "overage")}
+        names = ("customer", "license", "plan", "key", "environment", "user", "overage")
+        values = {name: getattr(self, name) for name in names}
         values["scopes"] = " ".join(self.scopes)
         return encoded({f"x-tollgate-{name}": value for name, value in values.items() if value})
 
@@ -117,6 +120,7 @@ async def admit(client: Client, request: HttpRequest, reserve: ReserveFields | N
         license=found.get("license"),
         plan=found.get("plan"),
         key=found.get("key"),
+        environment=found.get("environment"),
         user=found.get("user"),
         scopes=tuple(found.get("scopes", "").split()),
         overage=found.get("overage"),
@@ -155,6 +159,7 @@ async def _reserve(client: Client, request: HttpRequest, own: ReserveFields) -> 
         customer=decision["customer"],
         license=decision["license"],
         plan=decision["plan"],
+        environment=decision.get("environment"),
         user=own.get("user"),
         overage=decision.get("overage"),
         reservation=decision["reservation"],

@@ -61,6 +61,7 @@ class Decision(TypedDict):
     customer: str | None
     license: str | None
     plan: str | None
+    environment: NotRequired[str | None]
     route: str | None
     detail: str | None
     limits: list[Limit]
@@ -84,6 +85,7 @@ class Extended(TypedDict):
     reason: str
     refused_by: NotRequired[str]
     reserved: dict[str, int]
+    environment: NotRequired[str]
 
 
 class Settled(TypedDict):
@@ -91,6 +93,7 @@ class Settled(TypedDict):
 
     settled: int
     costs: NotRequired[dict[str, int]]
+    environment: NotRequired[str | None]
 
 
 class EntitledLimit(_LimitState):
@@ -110,6 +113,7 @@ class Entitlements(TypedDict):
     license: str
     plan: str
     key: str | None
+    environment: NotRequired[str]
     status: str
     expires: str | None
     expiry_reason: str | None

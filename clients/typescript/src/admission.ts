@@ -1,7 +1,7 @@
 // Asks the edge about one HTTP request, and turns the answer into an admission or a refusal.
 
 import { EdgeError, EdgeUnreachable, isProblem, type Client, type HeaderList, type Reply } from './client.js';
-import type { Costs, ReserveFields } from './messages.js';
+import type { Costs, Environment, ReserveFields } from './messages.js';
 import { badRequest, rateLimitHeaders, refusal } from './replies.js';
 
 // The edge's limits, less some room for the headers that fetch adds.
@@ -42,6 +42,8 @@ export interface Caller {
   plan: string | null;
   /** The key's public id, which is safe to log. */
   key: string | null;
+  /** A test key is never billed, so do the real work only for `live`. */
+  environment?: Environment | null;
   user: string | null;
   scopes: string[];
   /** The name of the quota that this request went beyond. */
@@ -141,8 +143,9 @@ export class Gate {
 }
 
 /** The X-Tollgate-* headers that a gateway would give the handler. */
-export function identityHeaders({ customer, license, plan, key, user, overage, scopes }: Caller): HeaderList {
-  const values = Object.entries({ customer, license, plan, key, user, overage, scopes: scopes.join(' ') });
+export function identityHeaders(caller: Caller): HeaderList {
+  const { customer, license, plan, key, environment, user, overage, scopes } = caller;
+  const values = Object.entries({ customer, license, plan, key, environment, user, overage, scopes: scopes.join(' ') });
   // The value of a header is a string of bytes. A user's name with control characters is left out.
   const bytes = (text: string) =>
     Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join('');
@@ -152,7 +155,7 @@ export function identityHeaders({ customer, license, plan, key, user, overage, s
 
 function newCaller(known: Partial<Caller>): Caller {
   const nobody = { customer: null, license: null, plan: null, key: null, user: null, scopes: [], overage: null };
-  return { ...nobody, failedOpen: false, reservation: null, reserved: {}, usage: {}, ...known };
+  return { ...nobody, environment: null, failedOpen: false, reservation: null, reserved: {}, usage: {}, ...known };
 }
 
 function forwarded(request: HttpRequest): HeaderList {
@@ -180,6 +183,7 @@ function authorized(answer: Reply): Admission | Reply {
     license: read('license'),
     plan: read('plan'),
     key: read('key'),
+    environment: read('environment') as Environment | null,
     user: read('user'),
     scopes: read('scopes')?.split(' ') ?? [],
     overage: read('overage'),
@@ -218,11 +222,12 @@ async function reserved(client: Client, request: HttpRequest, own: ReserveFields
   }
   if (!decision.allowed) return refusal(decision.reason, decision.detail, decision);
 
-  const { customer, license, plan, overage = null, reservation } = decision;
+  const { customer, license, plan, environment = null, overage = null, reservation } = decision;
   const responseHeaders = rateLimitHeaders(decision);
   if (overage) responseHeaders.push(['x-tollgate-overage', overage]);
   const held = { reservation, reserved: decision.reserved ?? {} };
-  return { caller: newCaller({ customer, license, plan, overage, user: own.user ?? null, ...held }), responseHeaders };
+  const caller = newCaller({ customer, license, plan, environment, overage, user: own.user ?? null, ...held });
+  return { caller, responseHeaders };
 }
 
 function relayed(answer: Reply): Reply {

@@ -3,6 +3,9 @@
 /** Units by meter. */
 export type Costs = Record<string, number>;
 
+/** The environment of a key. A test key is never billed. Edges before 0.3.0 do not tell it. */
+export type Environment = 'live' | 'test';
+
 /** Describes a request to your API. */
 export interface RequestFields {
   credential?: string;
@@ -52,6 +55,7 @@ export interface Decision {
   customer: string | null;
   license: string | null;
   plan: string | null;
+  environment?: Environment | null;
   route: string | null;
   detail: string | null;
   limits: (Limit & { applies: boolean })[];
@@ -73,12 +77,14 @@ export interface Extended {
   reason: string;
   refused_by?: string;
   reserved: Costs;
+  environment?: Environment;
 }
 
 /** The units that were charged on the meter `requests`, and on each meter. */
 export interface Settled {
   settled: number;
   costs?: Costs;
+  environment?: Environment | null;
 }
 
 /** What a key may do, and what remains of its limits. */
@@ -87,6 +93,7 @@ export interface Entitlements {
   license: string;
   plan: string;
   key: string | null;
+  environment?: Environment;
   status: string;
   expires: string | null;
   expiry_reason: string | null;

@@ -92,10 +92,12 @@ test('the client reaches every endpoint', async () => {
 
   const { reservation } = await decided(() => client.reserve(chat));
   assert.equal((await decided(() => client.extend(reservation, { costs: { tokens: 5 } }))).reserved.tokens, 505);
-  assert.deepEqual(await client.settle(reservation, { tokens: 7 }), { settled: 1, costs: { requests: 1, tokens: 7 } });
+  const settled = await client.settle(reservation, { tokens: 7 });
+  assert.deepEqual(settled, { settled: 1, costs: { requests: 1, tokens: 7 }, environment: 'live' });
   const isGone = (error) => error instanceof EdgeError && error.problem.type === '/problems/no-such-reservation';
   await assert.rejects(client.settle(reservation), isGone);
-  assert.deepEqual(await client.release((await decided(() => client.reserve(chat))).reservation), { settled: 0 });
+  const released = await client.release((await decided(() => client.reserve(chat))).reservation);
+  assert.deepEqual(released, { settled: 0, environment: 'live' });
 });
 
 test('bad settings are named', () => {
@@ -128,6 +130,20 @@ for (const [framework, application] of Object.entries(frameworks)) {
       [posted.body, posted.headers.authorization, posted.headers['x-api-key']],
       ['hi', 'Basic eA==', undefined],
     );
+  });
+
+  test(`${framework}: the handler is told the environment`, async (t) => {
+    for (const reserve of [undefined, always]) {
+      const url = await serve(t, application({ client: new Watched(), reserve }));
+      for (const [credential, environment, forged] of [
+        [edge.key, 'live', 'test'],
+        [edge.testKey, 'test', 'live'],
+      ]) {
+        const response = await ask(url, '/api/orders/7', { 'x-api-key': credential, 'x-tollgate-environment': forged });
+        const { caller, headers } = JSON.parse(response.body);
+        assert.deepEqual([caller.environment, headers['x-tollgate-environment']], [environment, environment]);
+      }
+    }
   });
 
   test(`${framework}: a reservation is settled however the response ends`, async (t) => {

@@ -52,7 +52,8 @@ export async function startEdge() {
   const url = `http://${JSON.parse(printed).http}`;
   const { credential: key, key: keyId } = await createKey('acme-shop');
   const signing = await createKey('acme-shop', '--signing', 'hmac-sha256');
-  return { url, key, keyId, signing, suspended: (await createKey('acme-suspended')).credential };
+  const { credential: testKey } = await createKey('acme-shop', '--environment', 'test');
+  return { url, key, keyId, testKey, signing, suspended: (await createKey('acme-suspended')).credential };
 }
 
 /** Serves a listener until the test ends, and returns its URL. */

@@ -21,6 +21,18 @@ podMonitor:
   # The labels by which your Prometheus selects PodMonitors, such as {release: prometheus}.
   labels: {}
 
+networkPolicy:
+  # Whether to limit who can reach the ports that need no credential. Your network plugin must enforce
+  # NetworkPolicies. They add up, so leave this off if you have stricter ones of your own.
+  enabled: false
+  # The gateways and applications that may reach ports 8081 and 8082 of the edges, as in the `from` of a
+  # NetworkPolicy. The default is every pod of the release's namespace, and an empty list is nobody.
+  clients:
+    - podSelector: {}
+  # Who else may read the metrics, on port 7300 of the nodes and on port 8081 of the edges. For example:
+  # {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}
+  monitoring: []
+
 nodes:
   # The node id of each pod, in the order of the pods. Use three or five. Never reuse an id.
   ids: [1, 2, 3]
@@ -57,6 +69,10 @@ edges:
   grpc: false
   # If this is set, port 8080 is a reverse proxy for the API at this URL.
   upstream: ""
+  # The Service RELEASE-proxy, which has only that port. It is the only one that may be public.
+  proxyService:
+    type: ClusterIP
+    annotations: {}
   # Further settings, such as {name: TOLLGATE_EDGE__HTTP__TRUSTED_PROXIES, value: '["10.0.0.0/8"]'}.
   env: []
   resources:

@@ -4,7 +4,7 @@ use crate::auth::oauth::OAuthConfig;
 use crate::auth::signature::Policy;
 use crate::features::Features;
 use crate::guard::{
-    AbuseGuard, HeaderRules, MANY_NETWORKS_DEFAULT, PenaltyBoxConfig, SettingError,
+    AbuseGuard, HeaderRules, MANY_NETWORKS_DEFAULT, PenaltyBoxConfig, SettingError, TestKeys,
 };
 use crate::proxy::UpstreamUrl;
 use serde::Deserialize;
@@ -53,6 +53,9 @@ pub struct HttpSettings {
     /// Whether to send `X-RateLimit-Limit`, `-Remaining` and `-Reset` as well.
     #[serde(default)]
     pub legacy_headers: bool,
+    /// Whether keys of the `test` environment are accepted.
+    #[serde(default)]
+    pub test_keys: TestKeys,
     /// Whether a check may name a `license` in place of a `credential`. Whoever can reach `listen` can
     /// then use any license, so this is off by default.
     #[serde(default)]
@@ -181,6 +184,7 @@ impl HttpSettings {
             attribute_headers: BTreeMap::new(),
             trusted_proxies: None,
             legacy_headers: false,
+            test_keys: TestKeys::default(),
             allow_license_checks: false,
             signature_max_age: signature_max_age(),
             signature_origins: Vec::new(),
@@ -210,7 +214,9 @@ impl HttpSettings {
     }
 
     pub(crate) fn header_rules(&self) -> Result<HeaderRules, SettingError> {
-        let mut rules = HeaderRules::default().legacy_headers(self.legacy_headers);
+        let mut rules = HeaderRules::default()
+            .legacy_headers(self.legacy_headers)
+            .test_keys(self.test_keys);
         if let Some(names) = &self.credential_headers {
             rules = rules.credential_headers(names)?;
         }
@@ -302,6 +308,7 @@ mod tests {
                 json!({"duration": "2d"}),
                 "`http.penalty_box.duration` is 172800s",
             ),
+            ("test_keys", json!("deny"), "expected `allow` or `refuse`"),
             ("drain_delay", json!("2d"), "`http.drain_delay` is 172800s"),
             (
                 "credential_headers",

@@ -19,3 +19,7 @@ edges:
   upstream: http://api:3000
   env: [{name: TOLLGATE_EDGE__HTTP__TRUSTED_PROXIES, value: '["10.0.0.0/8"]'}]
   podAnnotations: {prometheus.io/port: "8081"}
+  proxyService: {type: LoadBalancer, annotations: {example.com/scheme: public}}
+networkPolicy:
+  enabled: true
+  monitoring: [{namespaceSelector: {matchLabels: {team: monitoring}}}]

@@ -56,6 +56,7 @@ spec:
   volumeClaimTemplates:
     - {{- include "tollgate.volumeClaim" $edge | nindent 6 }}
 ---
+# Never make this Service public. Its HTTP and gRPC ports trust whoever connects.
 apiVersion: v1
 kind: Service
 metadata:
@@ -67,6 +68,22 @@ spec:
     {{- range $portName, $port := $ports }}
     - {name: {{ $portName }}, port: {{ $port }}}
     {{- end }}
+{{- if .Values.edges.upstream }}
+{{- $service := .Values.edges.proxyService | default dict }}
+---
+# This Service has only the proxy's port, so it may be public.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-proxy
+  labels: {{- include "tollgate.labels" $edge | nindent 4 }}
+  annotations: {{ toJson ($service.annotations | default dict) }}
+spec:
+  type: {{ $service.type | default "ClusterIP" }}
+  selector: {{- include "tollgate.labels" $edge | nindent 4 }}
+  ports:
+    - {name: proxy, port: {{ $ports.proxy }}}
+{{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

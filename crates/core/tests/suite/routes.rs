@@ -70,7 +70,11 @@ fn an_odd_spelling_gets_its_route_or_is_refused() {
         ("/v1/admin/a%2Fb//c/", Ok(2), Ok(2)),
         ("/v1/orders/7/", Ok(0), ambiguous),
         ("/V1/ADMIN/x", Ok(2), ambiguous),
-        ("//v1/admin/x", Ok(2), ambiguous),
+        ("/v1//admin/x", Ok(2), ambiguous),
+        ("//v1/admin/x", ambiguous, ambiguous),
+        ("//host/v1/admin/x", ambiguous, ambiguous),
+        ("///host/v1/admin/x", ambiguous, ambiguous),
+        ("/%2Fhost/v1/admin/x", ambiguous, ambiguous),
         ("/v1/admin;a/x", Ok(2), ambiguous),
         ("/v1/%61dmin/x", Ok(2), ambiguous),
         ("/v1/reports", Ok(4), ambiguous),
@@ -132,11 +136,13 @@ struct Backend {
     resolves_dots: bool,
     ignores_case: bool,
     ignores_trailing_slash: bool,
+    /// It parses the path as a URL, in which a host follows a leading `//`.
+    reads_host: bool,
 }
 
 impl Backend {
     fn all() -> impl Iterator<Item = Self> {
-        (0..128_u8).map(|bits| {
+        (0..=u8::MAX).map(|bits| {
             let bit = |at: u8| bits >> at & 1 == 1;
             Self {
                 decodes: bit(0),
@@ -146,6 +152,7 @@ impl Backend {
                 resolves_dots: bit(4),
                 ignores_case: bit(5),
                 ignores_trailing_slash: bit(6),
+                reads_host: bit(7),
             }
         })
     }
@@ -157,6 +164,10 @@ impl Backend {
         }
         if self.decodes_slashes {
             path = path.replace("%2F", "/");
+        }
+        if self.reads_host && path.starts_with("//") {
+            let after_host = path.trim_start_matches('/').split_once('/');
+            path = format!("/{}", after_host.map_or("", |(_, rest)| rest));
         }
         if self.ignores_case {
             path = path.to_lowercase();

@@ -142,6 +142,8 @@ pub struct Request<'a> {
     pub scopes: &'a [&'a str],
     /// A feature that the plan needs in addition to the route's.
     pub feature: Option<&'a str>,
+    /// Whether to refuse a caller of the `test` environment, as `credential_invalid`.
+    pub refuses_test_keys: bool,
     /// This counts only while `credential` is empty.
     pub(crate) identity: Option<&'a Identity>,
 }
@@ -162,6 +164,7 @@ impl<'a> Request<'a> {
             attributes: &[],
             scopes: &[],
             feature: None,
+            refuses_test_keys: false,
             identity: None,
         }
     }

@@ -12,6 +12,7 @@ use crate::principal::{Caller, Charge, Principal, credential};
 use arc_swap::Guard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tollgate_core::account::Environment;
 use tollgate_core::ids::Slot;
 use tollgate_core::routes::{Route, Router};
 use tollgate_core::subject::Named;
@@ -123,6 +124,10 @@ impl PrincipalCache {
         // A wrong credential is reported first, so that strangers learn nothing about the routes.
         let principal = self.lookup(&mut pins.caller, now, request);
         let principal = *found.principal.insert(principal.map_err(Stop::Miss)?);
+        if request.refuses_test_keys && principal.caller.environment == Environment::Test {
+            principal.note_use();
+            return Err(Stop::Decided(Reason::CredentialInvalid));
+        }
         if let Some(denied) = unrouted {
             return Err(deny(found, denied));
         }

@@ -1,6 +1,6 @@
 //! Charges an authorized request to its caller's limits, and applies overage and shadow mode.
 
-use super::reservations::{RESERVATION_TTL_MAX, ReservationId, ReserveOptions};
+use super::reservations::{Holder, ReservationId};
 use super::{Acquired, Answer, Attempt, Found, Operation, PrincipalCache, UNAVAILABLE_RETRY_MS};
 use crate::api::{Reason, Request};
 use crate::base::clock;
@@ -216,16 +216,15 @@ impl PrincipalCache {
     }
 
     pub(super) fn reserve(&self, now: Mono, operation: Operation, held: Reserved) -> ReservationId {
-        let options = match operation {
-            Operation::Reserve(options) => options,
-            // The request's guard settles it, however long the response takes.
-            _ => ReserveOptions::lasting(RESERVATION_TTL_MAX),
+        let holder = match operation {
+            Operation::Reserve(options) => Holder::Application(options),
+            _ => Holder::InFlight,
         };
         let window_ms = held
             .priced
             .principal
             .ends_at
             .since_ms(self.ledger_time(now));
-        self.reservations.add(now, window_ms, options, held)
+        self.reservations.add(now, window_ms, holder, held)
     }
 }

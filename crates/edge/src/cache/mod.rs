@@ -181,7 +181,7 @@ impl PrincipalCache {
     pub(crate) fn new(hash_keys: HashKeys, max_stale_ms: u64) -> Self {
         Self {
             sources: SourceLimiter::new(),
-            reservations: Reservations::new(name_of_process(&hash_keys)),
+            reservations: Reservations::new(hash_keys),
             hash_keys,
             principals: PrincipalMap::new(),
             denials: papaya::HashMap::default(),
@@ -339,15 +339,6 @@ impl PrincipalCache {
                 .stale_ms(now)
                 .is_some_and(|stale| stale <= self.max_stale_ms)
     }
-}
-
-/// A random id of this process. The hash keys cannot be derived from it.
-#[allow(
-    clippy::cast_possible_truncation,
-    reason = "one half is as good as the other"
-)]
-fn name_of_process(hash_keys: &HashKeys) -> u64 {
-    hash_keys.bits(b"the name of this process") as u64
 }
 
 #[cfg(test)]

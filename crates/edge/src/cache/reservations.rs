@@ -4,6 +4,7 @@
 //! in full, because its work may have been done, unless it asked for a refund. Reservations exist only in this process. If it
 //! crashes, their units stay outstanding in the ledger, like all other units that it held.
 
+use crate::principal::credential::HashKeys;
 use crate::principal::{Caller, Charge, Permits, Reserved, Unleased};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,9 +20,15 @@ use tollgate_core::time::Mono;
 /// The most open reservations at one edge. Further ones are refused as `unavailable`. Checks that
 /// run at the same moment can each exceed the bound by one.
 pub const RESERVATIONS_MAX: usize = 100_000;
-/// The most open reservations of one customer at one edge. A customer that never settles fills only
-/// a quarter of the table, so others can still reserve.
+/// The most open reservations of one customer at one edge. The last quarter of the table is kept for
+/// customers that have few, so it takes more than a thousand customers to fill it.
 pub const RESERVATIONS_PER_CUSTOMER_MAX: usize = RESERVATIONS_MAX / 4;
+/// While the table has fewer reservations than the first number, a customer may have the second.
+const CUSTOMER_SHARES: [(usize, usize); 3] = [
+    (RESERVATIONS_MAX / 4 * 3, RESERVATIONS_PER_CUSTOMER_MAX),
+    (RESERVATIONS_MAX / 10 * 9, 500),
+    (RESERVATIONS_MAX, 10),
+];
 /// The default lifetime of a reservation.
 pub const RESERVATION_TTL: Duration = Duration::from_secs(60);
 /// The longest lifetime of a reservation. It is bounded because a window's usage must be reported
@@ -58,12 +65,31 @@ impl Default for ReserveOptions {
     }
 }
 
-/// The id of a reservation. It is unique across edges and restarts.
+/// Who ends a reservation.
+#[derive(Clone, Copy)]
+pub(crate) enum Holder {
+    /// Whoever presents its id.
+    Application(ReserveOptions),
+    /// The guard of a running request, however long the response takes.
+    InFlight,
+}
+
+/// The id of a reservation. It is unique across edges and restarts, and cannot be derived from other
+/// ids. Whoever knows it can end the reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReservationId {
     /// Generated once per process.
     edge: u64,
-    number: u64,
+    number: Number,
+}
+
+/// Identifies a reservation within its edge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Number {
+    random: u64,
+    /// True for [`Holder::InFlight`]. An id that was parsed never has this, so no string names the
+    /// reservation of a request that the proxy, the layer or Envoy is serving.
+    is_in_flight: bool,
 }
 
 /// The error for a string that is not a reservation id.
@@ -73,7 +99,7 @@ pub struct ReservationIdError;
 
 impl fmt::Display for ReservationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}{:016x}", self.edge, self.number)
+        write!(f, "{:016x}{:016x}", self.edge, self.number.random)
     }
 }
 
@@ -86,7 +112,13 @@ impl FromStr for ReservationId {
             digits.and_then(|digits| u64::from_str_radix(digits, 16).ok())
         };
         match (text.len(), part(0..16), part(16..32)) {
-            (32, Some(edge), Some(number)) => Ok(Self { edge, number }),
+            (32, Some(edge), Some(random)) => {
+                let number = Number {
+                    random,
+                    is_in_flight: false,
+                };
+                Ok(Self { edge, number })
+            }
             _ => Err(ReservationIdError),
         }
     }
@@ -160,9 +192,10 @@ fn after(from: Mono, ttl: Duration) -> Mono {
 
 #[derive(Default)]
 struct Table {
+    /// How many numbers have been generated.
     last: u64,
-    open: BTreeMap<u64, Open>,
-    by_end: BTreeSet<(Mono, u64)>,
+    open: BTreeMap<Number, Open>,
+    by_end: BTreeSet<(Mono, Number)>,
     /// The number of open reservations of each customer that has any.
     of_customer: BTreeMap<Name, usize>,
     /// See [`Reservations::overrun`].
@@ -171,25 +204,19 @@ struct Table {
 
 impl Table {
     fn has_room(&self, customer: &Name) -> bool {
-        match self.open.len() {
-            // No customer can have too many.
-            ..RESERVATIONS_PER_CUSTOMER_MAX => true,
-            RESERVATIONS_PER_CUSTOMER_MAX..RESERVATIONS_MAX => {
-                let count = self.of_customer.get(customer);
-                count.is_none_or(|count| *count < RESERVATIONS_PER_CUSTOMER_MAX)
-            }
-            _ => false,
-        }
+        let count = self.of_customer.get(customer).copied().unwrap_or(0);
+        let allows = |(total, share): &(usize, usize)| self.open.len() < *total && count < *share;
+        CUSTOMER_SHARES.iter().any(allows)
     }
 
-    fn insert(&mut self, number: u64, open: Open) {
+    fn insert(&mut self, number: Number, open: Open) {
         self.by_end.insert((open.until, number));
         let customer = open.held.priced.principal.caller.customer.clone();
         *self.of_customer.entry(customer).or_default() += 1;
         self.open.insert(number, open);
     }
 
-    fn remove(&mut self, number: u64) -> Option<Open> {
+    fn remove(&mut self, number: Number) -> Option<Open> {
         let open = self.open.remove(&number)?;
         self.by_end.remove(&(open.until, number));
         let customer = &open.held.priced.principal.caller.customer;
@@ -203,18 +230,30 @@ impl Table {
     }
 }
 
+/// The value at `index` of a sequence that cannot be predicted without the keys.
+#[allow(
+    clippy::cast_possible_truncation,
+    reason = "one half is as good as the other"
+)]
+fn random(keys: &HashKeys, index: u64) -> u64 {
+    // No string contains the byte 0xfe, so this never reveals the hash of a credential.
+    keys.bits([[0xfe; 8], index.to_le_bytes()].as_flattened()) as u64
+}
+
 /// The open reservations of this edge, and the usage of those that have ended.
 pub(crate) struct Reservations {
+    keys: HashKeys,
     edge: u64,
     table: Mutex<Table>,
     pub(crate) extra: Extra,
 }
 
 impl Reservations {
-    /// `edge` is a random id of this process.
-    pub(crate) fn new(edge: u64) -> Self {
+    /// `keys` are the secret keys of this process, from which all ids are derived.
+    pub(crate) fn new(keys: HashKeys) -> Self {
         Self {
-            edge,
+            keys,
+            edge: random(&keys, 0),
             table: Mutex::default(),
             extra: Extra::default(),
         }
@@ -240,9 +279,13 @@ impl Reservations {
         &self,
         now: Mono,
         window_ms: u64,
-        options: ReserveOptions,
+        holder: Holder,
         held: Reserved,
     ) -> ReservationId {
+        let (options, is_in_flight) = match holder {
+            Holder::Application(options) => (options, false),
+            Holder::InFlight => (ReserveOptions::lasting(RESERVATION_TTL_MAX), true),
+        };
         let open = Open {
             held,
             until: after(now, options.ttl),
@@ -250,8 +293,16 @@ impl Reservations {
             refund_on_expiry: options.refund_on_expiry,
         };
         let mut table = self.table();
-        table.last += 1;
-        let number = table.last;
+        let number = loop {
+            table.last += 1;
+            let number = Number {
+                random: random(&self.keys, table.last),
+                is_in_flight,
+            };
+            if !table.open.contains_key(&number) {
+                break number;
+            }
+        };
         table.insert(number, open);
         ReservationId {
             edge: self.edge,
@@ -433,15 +484,15 @@ mod tests {
         )
     }
 
-    fn lasting(ms: u64) -> ReserveOptions {
-        ReserveOptions::lasting(Duration::from_millis(ms))
+    fn lasting(ms: u64) -> Holder {
+        Holder::Application(ReserveOptions::lasting(Duration::from_millis(ms)))
     }
 
     /// A caller with 10 units, of which 4 are reserved until 100 ms.
     fn reserved() -> (Reservations, Parts, ReservationId) {
         let (principal, parts) = principal(&info("k1", &[(OWN, "requests")]));
         parts.accounts[0].1.deposit(10);
-        let reservations = Reservations::new(7);
+        let reservations = Reservations::new(HashKeys::new((1, 2)));
         let id = reservations.add(Mono(40), 0, lasting(60), hold(&principal, 4));
         (reservations, parts, id)
     }
@@ -529,26 +580,41 @@ mod tests {
     }
 
     #[test]
-    fn no_more_stand_than_there_is_room_for() {
-        let reservations = Reservations::new(7);
-        let reserve = |customer: u32, at: u64| {
+    fn no_string_names_the_reservation_of_a_request_in_flight() {
+        let reservations = Reservations::new(HashKeys::new((1, 2)));
+        let held = hold(&principal(&info("k1", &[])).0, 1);
+        let id = reservations.add(Mono(0), 0, Holder::InFlight, held);
+        let parsed = id.to_string().parse().unwrap();
+        assert_eq!(reservations.settle(parsed, None), Err(SettleError::Unknown));
+        assert_eq!(reservations.finish(parsed, &Charge::default()), None);
+        assert_eq!(reservations.prolong(parsed, Mono(0), Duration::ZERO), None);
+        assert!(reservations.settle(id, None).is_ok());
+    }
+
+    #[test]
+    fn it_takes_a_thousand_customers_to_fill_the_table() {
+        let reservations = Reservations::new(HashKeys::new((1, 2)));
+        // Reserves all that a customer may, and returns how many that was.
+        let fill = |customer: u64| {
             let mut info = info("k1", &[]);
             info.customer = Name::new(&format!("c{customer}")).unwrap();
-            let add = || reservations.add(Mono(at), 0, lasting(1), hold(&principal(&info).0, 1));
-            reservations.has_room(&info.customer).then(add)
-        };
-        for customer in 0..4 {
-            for _ in 0..RESERVATIONS_PER_CUSTOMER_MAX {
-                reserve(customer, u64::from(customer)).unwrap();
+            let (principal, before) = (principal(&info).0, reservations.count());
+            while reservations.has_room(&info.customer) {
+                reservations.add(Mono(customer), 0, lasting(1), hold(&principal, 1));
             }
-        }
-        assert_eq!(reserve(4, 4), None);
+            reservations.count() - before
+        };
+        let got: Vec<_> = (0..).map(fill).take_while(|count| *count > 0).collect();
+        let runs = got.chunk_by(|a, b| a == b).map(|run| (run.len(), run[0]));
+        assert_eq!(
+            runs.collect::<Vec<_>>(),
+            [(3, RESERVATIONS_PER_CUSTOMER_MAX), (30, 500), (1000, 10)]
+        );
+        assert_eq!(reservations.count(), RESERVATIONS_MAX);
         // The first customer's reservations expire.
         assert_eq!(reservations.expire(Mono(1)), RESERVATIONS_PER_CUSTOMER_MAX);
-        assert_eq!(reservations.table().of_customer.len(), 3);
-        assert_eq!(reserve(1, 4), None);
-        assert!(reserve(0, 4).is_some() && reserve(4, 4).is_some());
-        reservations.expire(Mono(5));
+        assert_eq!((fill(1), fill(0)), (0, 500));
+        reservations.expire(Mono(2000));
         assert!(reservations.table().of_customer.is_empty());
     }
 }

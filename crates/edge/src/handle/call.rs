@@ -116,7 +116,9 @@ impl Call<'_> {
     /// nothing is charged.
     pub async fn entitlements(self) -> Decision {
         let (mut decision, _) = self.edge.wait(self.request, Operation::Identify).await;
-        if let Some(principal) = &decision.principal {
+        if let Some(principal) = &decision.principal
+            && !decision.is_refused_test_key()
+        {
             self.edge.refresh_estimates_of(principal).await;
             self.edge.fetch_estimates(principal).await;
             decision.seat = self.edge.fetch_seat(self.request, &principal.caller).await;

@@ -7,7 +7,7 @@ use crate::cache::seats::SeatView;
 use crate::principal::{Charge, LimitMask, PERMITS, Principal};
 use std::fmt;
 use std::sync::Arc;
-use tollgate_core::account::Name;
+use tollgate_core::account::{Environment, Name};
 use tollgate_core::catalog::Overage;
 use tollgate_core::ids::Units;
 use tollgate_core::routes::Route;
@@ -101,10 +101,19 @@ impl Decision {
         })
     }
 
-    /// Explains to the API's customer why the request's [`Identity`] was not accepted.
+    /// Explains to the API's customer why the request's [`Identity`] or test key was not accepted.
     #[must_use]
     pub fn identity_problem(&self) -> Option<&str> {
+        if self.is_refused_test_key() {
+            return Some("This API does not accept test keys. Use a live key.");
+        }
         self.identity.as_ref()?.detail(self.reason())
+    }
+
+    /// True if [`Request::refuses_test_keys`](crate::Request::refuses_test_keys) caused a refusal.
+    /// No other invalid credential has a known caller.
+    pub(super) fn is_refused_test_key(&self) -> bool {
+        self.reason() == Reason::CredentialInvalid && self.environment() == Some(Environment::Test)
     }
 
     /// When the caller stops being accepted, if that is scheduled. [`CallerTerms::ending`] says why.
@@ -183,6 +192,13 @@ impl Decision {
     #[must_use]
     pub fn key(&self) -> Option<&Name> {
         Some(&self.principal.as_ref()?.caller.key)
+    }
+
+    /// The caller's environment, if the caller is known. Usage in `test` is never billed, so an API
+    /// should do its real work only for `live`.
+    #[must_use]
+    pub fn environment(&self) -> Option<Environment> {
+        Some(self.principal.as_ref()?.caller.environment)
     }
 
     /// What each limit allows per period, in the same order as [`Decision::limits`].

@@ -117,6 +117,7 @@ impl Decision {
             .is_some_and(|it| it.rejection() == Some(self.reason()));
         let why = match self.reason() {
             _ if is_rejected => "its access token or signature was not accepted".to_owned(),
+            _ if self.is_refused_test_key() => "this edge does not accept test keys".to_owned(),
             Reason::Ok => return "The request is allowed.".to_owned(),
             Reason::Overage if limit.is_empty() => "it is beyond a quota".to_owned(),
             Reason::Overage => format!("it is overage on the quota {limit}"),

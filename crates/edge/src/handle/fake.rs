@@ -20,7 +20,7 @@ use tollgate_core::account::{
     AccountId, AccountParts, Environment, Name, NameError, Subject, WindowId,
 };
 use tollgate_core::catalog::{Allowance, OnUnavailable, Pace};
-use tollgate_core::credential::{Composed, RANDOM_BYTES, compose};
+use tollgate_core::credential::{Composed, RANDOM_BYTES, compose, parse};
 use tollgate_core::ids::{Boot, Incarnation, Revision, SessionId, Slot, Units};
 use tollgate_core::lessee::{Cell, Refusal};
 use tollgate_core::message::{LeaseState, Principal as PrincipalInfo, PrincipalLimit};
@@ -129,7 +129,7 @@ impl FakeEdge {
         Ok(composed.text)
     }
 
-    /// Works like [`FakeEdge::add_key`], for an existing credential.
+    /// Works like [`FakeEdge::add_key`], for an existing credential, which may be a test key.
     ///
     /// # Errors
     /// Returns [`NameError`] if the customer or a quota has an invalid name.
@@ -175,12 +175,13 @@ impl FakeEdge {
         terms: CallerTerms,
     ) -> Result<(), NameError> {
         let customer = Name::new(customer)?;
+        let environment = parse(&credential.text).map_or(Environment::Live, |key| key.environment);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let mut limits = Vec::new();
         for (limit, meter, allowance) in allowances {
             let (name, meter) = (Name::new(limit)?, Name::new(meter)?);
             let account = AccountId::new(&AccountParts {
-                environment: Environment::Live,
+                environment,
                 customer: customer.as_str(),
                 license: None,
                 subject: Subject::Customer,
@@ -199,7 +200,7 @@ impl FakeEdge {
             });
         }
         let info = PrincipalInfo {
-            environment: Environment::Live,
+            environment,
             license: customer.clone(),
             customer,
             key: credential.key.clone(),

@@ -40,7 +40,7 @@ use crate::principal::Permits;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tollgate_core::account::{AccountId, Name};
+use tollgate_core::account::{AccountId, Environment, Name};
 use tollgate_core::ids::Units;
 use tollgate_core::routes::Route;
 use tollgate_wire::tls::Tls;
@@ -155,6 +155,13 @@ impl Edge {
         let settled = self.cache.reservations.settle(id, used)?;
         self.tell_released(settled.awaited);
         Ok(settled.units)
+    }
+
+    /// The environment of the caller that an open reservation belongs to.
+    #[must_use]
+    pub fn environment_of(&self, id: ReservationId) -> Option<Environment> {
+        let reservations = &self.cache.reservations;
+        reservations.with(id, |held| held.priced.principal.caller.environment)
     }
 
     fn tell_released(&self, awaited: Vec<AccountId>) {

@@ -5,7 +5,7 @@ use crate::problem::{self, Problem};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::{Serialize, Serializer};
-use tollgate_core::account::Name;
+use tollgate_core::account::{Environment, Name};
 use tollgate_edge::Decision;
 
 /// The answer to a check, a reservation or a report.
@@ -27,6 +27,7 @@ pub(super) struct CheckResponse<'a> {
     stale_ms: Option<u64>,
     license: Option<&'a Name>,
     plan: Option<&'a Name>,
+    environment: Option<Environment>,
     route: Option<&'a Name>,
     /// Explains a refusal to the API's customer.
     detail: Option<String>,
@@ -86,6 +87,7 @@ impl<'a> CheckResponse<'a> {
             stale_ms: outcome.stale_ms,
             license: decision.license(),
             plan: decision.plan(),
+            environment: decision.environment(),
             route: decision.route().map(|route| &route.id),
             detail: (!decision.is_allowed()).then(|| rules.detail(decision)),
             explain: (explain == Some(true)).then(|| decision.explain()),

@@ -244,6 +244,7 @@ macro_rules! request_body {
                 request.user = self.user.as_deref();
                 request.cost = cost;
                 request.feature = self.feature.as_deref();
+                request.refuses_test_keys = state.rules.refuses_test_keys();
                 let attributes = self.attributes.iter().flatten();
                 Ok(Asked {
                     request,

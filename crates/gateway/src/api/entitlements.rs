@@ -10,7 +10,7 @@ use http::request::Parts;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tollgate_core::account::Name;
+use tollgate_core::account::{Environment, Name};
 use tollgate_core::catalog::model::{LicenseStatus, Overage};
 use tollgate_core::ids::Units;
 use tollgate_core::terms::{CallerTerms, Ending, Feature, Scope};
@@ -22,6 +22,7 @@ struct Entitlements<'a> {
     license: Option<&'a Name>,
     plan: Option<&'a Name>,
     key: Option<&'a Name>,
+    environment: Option<Environment>,
     status: LicenseStatus,
     /// When the credential stops being accepted, if nothing changes until then.
     expires: Option<String>,
@@ -88,6 +89,7 @@ pub(crate) async fn entitlements<E: Checks>(
         license: decision.license(),
         plan: decision.plan(),
         key: decision.key(),
+        environment: decision.environment(),
         status: terms.status.unwrap_or(LicenseStatus::Active),
         expires: expires.map(|time| time.to_string()),
         expiry_reason: expires.map(|_| terms.ending),

@@ -4,7 +4,7 @@
 
 use super::{AppState, is_method};
 use crate::auth::signature::Transport;
-use crate::guard::{Reply, identity};
+use crate::guard::{HeaderRules, Reply, identity};
 use crate::problem::{Problem, cut};
 use axum::body::Body;
 use axum::response::IntoResponse;
@@ -48,7 +48,7 @@ impl Endpoint {
             Self::Standard => Transport::ForwardAuth,
             Self::Nginx => Transport::Nginx,
         };
-        let reply = match self.validate(headers) {
+        let reply = match self.validate(&state.rules, headers) {
             Ok(target) => {
                 state
                     .authorize(headers, target, state.source(&request), transport)
@@ -78,7 +78,11 @@ impl Endpoint {
     ///
     /// Each endpoint reads only the pair of headers that its gateways overwrite. A client could send
     /// the other pair.
-    fn validate(self, headers: &HeaderMap) -> Result<Option<(&str, &str)>, Problem> {
+    fn validate<'h>(
+        self,
+        rules: &HeaderRules,
+        headers: &'h HeaderMap,
+    ) -> Result<Option<(&'h str, &'h str)>, Problem> {
         let (method, uri) = match self {
             Self::Standard => ("x-forwarded-method", "x-forwarded-uri"),
             Self::Nginx => ("x-original-method", "x-original-uri"),
@@ -94,11 +98,15 @@ impl Endpoint {
                 "The header {uri} must be a path that starts with a slash."
             )));
         }
-        // nginx can only remove headers that it knows by name. The request is refused if it has any
-        // other reserved header, which would otherwise reach the upstream.
-        if self == Self::Nginx
-            && let Some(name) = identity::forged(headers).find(|name| !identity::ALL.contains(name))
-        {
+        // A header that must not reach the API, and that the gateway would not remove, gets the request
+        // refused. No recipe knows the user and attribute headers, and nginx removes only by name.
+        let is_forged = |name: &&HeaderName| {
+            let stays = self == Self::Nginx
+                && identity::is_reserved(name.as_str())
+                && !identity::REPLACED_BY_NGINX.contains(name);
+            stays || rules.is_other_spelling(name)
+        };
+        if let Some(name) = headers.keys().find(is_forged) {
             let name = cut(name.as_str());
             return Err(Problem::bad_request(format!(
                 "The header {name} is reserved. Send the request without it."

@@ -19,7 +19,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tollgate_core::account::Name;
+use tollgate_core::account::{Environment, Name};
 use tollgate_core::ids::Units;
 use tollgate_core::terms::REQUESTS;
 use tollgate_edge::{
@@ -105,6 +105,7 @@ struct Extended {
     refused_by: Option<Name>,
     /// The units that are held now. After a refusal they are the same as before.
     reserved: Amounts,
+    environment: Environment,
 }
 
 #[derive(Serialize)]
@@ -114,6 +115,8 @@ struct Settled {
     /// The units that were charged on each meter. It is omitted if the edge does not tell them.
     #[serde(skip_serializing_if = "Option::is_none")]
     costs: Option<Amounts>,
+    /// It is null if the edge does not tell it.
+    environment: Option<Environment>,
 }
 
 pub(crate) async fn reserve<E: Checks>(
@@ -168,6 +171,7 @@ pub(crate) async fn extend<E: Checks>(
         .edge
         .edge()
         .ok_or_else(|| problem::unsupported("/v1/extend"))?;
+    let environment = edge.environment_of(id).ok_or_else(unknown)?;
     let (reason, refused_by, reserved) = match timed(&state, edge.extend(id, ttl, &more)).await? {
         Ok(reserved) => (Reason::Ok, None, Some(reserved)),
         Err(ReservationError::QuotaExceeded(limit)) => (Reason::QuotaExceeded, Some(limit), None),
@@ -181,6 +185,7 @@ pub(crate) async fn extend<E: Checks>(
         reason: reason.as_str(),
         refused_by,
         reserved: Amounts::from_iter(reserved),
+        environment,
     }))
 }
 
@@ -205,11 +210,13 @@ pub(crate) async fn settle<E: Checks>(
         }
         costs.push((REQUESTS, found));
     }
+    let environment = edge.environment_of(id);
     let charged = edge.settle_costs(id, &costs).await;
     let charged = charged.map_err(|error| reservation_problem(&error))?;
     Ok(json(&Settled {
         settled: on_requests(&charged),
         costs: Some(Amounts::from_iter(charged)),
+        environment,
     }))
 }
 
@@ -224,10 +231,12 @@ pub(crate) async fn release<E: Checks>(
     let Some(edge) = state.edge.edge() else {
         return settle_basic(&state.edge, id, Some(0));
     };
+    let environment = edge.environment_of(id);
     edge.release(id).map_err(|_| unknown())?;
     Ok(json(&Settled {
         settled: 0,
         costs: None,
+        environment,
     }))
 }
 
@@ -241,6 +250,7 @@ fn settle_basic(
     Ok(json(&Settled {
         settled,
         costs: None,
+        environment: None,
     }))
 }
 

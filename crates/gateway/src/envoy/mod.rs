@@ -7,7 +7,7 @@ mod tickets;
 
 use crate::api::{AppState, timed};
 use crate::auth::signature::Transport;
-use crate::guard::{Reply, Running, identity};
+use crate::guard::{Reply, Running};
 use crate::layer::grpc_code;
 use crate::problem::Problem;
 use axum::Router;
@@ -182,15 +182,11 @@ impl Authorization for ExtAuthz {
         let (code, response) = match reply {
             Reply::Allow { upstream, client } => {
                 // Envoy removes headers after it sets them, so those that are overwritten must stay.
-                let forged =
-                    identity::forged(&headers).filter(|name| !upstream.contains_key(*name));
-                let credentials = rules.headers_with_credential(&headers);
+                let mut withheld = rules.withheld_headers(&headers);
+                withheld.retain(|name| !upstream.contains_key(name));
                 let allowed = OkHttpResponse {
                     headers: options(&upstream),
-                    headers_to_remove: forged
-                        .chain(&credentials)
-                        .map(ToString::to_string)
-                        .collect(),
+                    headers_to_remove: withheld.iter().map(ToString::to_string).collect(),
                     response_headers_to_add: options(&client),
                     ..OkHttpResponse::default()
                 };

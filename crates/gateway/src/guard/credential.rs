@@ -30,7 +30,7 @@ impl HeaderRules {
     /// The names of the headers that carry a credential in this request.
     ///
     /// An `Authorization` header of another scheme is not among them, since it belongs to the upstream.
-    pub(crate) fn headers_with_credential(&self, headers: &HeaderMap) -> Vec<HeaderName> {
+    pub(super) fn headers_with_credential(&self, headers: &HeaderMap) -> Vec<HeaderName> {
         let names = self.credential_headers.iter();
         names
             .filter(|name| carried(name, headers).next().is_some())

@@ -1,6 +1,7 @@
 //! The `X-Tollgate-*` request headers, which tell the upstream who is calling.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use tollgate_core::account::Environment;
 use tollgate_core::terms::Scope;
 use tollgate_edge::Decision;
 
@@ -8,12 +9,16 @@ const CUSTOMER: HeaderName = HeaderName::from_static("x-tollgate-customer");
 const LICENSE: HeaderName = HeaderName::from_static("x-tollgate-license");
 const PLAN: HeaderName = HeaderName::from_static("x-tollgate-plan");
 const KEY: HeaderName = HeaderName::from_static("x-tollgate-key");
+const ENVIRONMENT: HeaderName = HeaderName::from_static("x-tollgate-environment");
 const USER: HeaderName = HeaderName::from_static("x-tollgate-user");
 const SCOPES: HeaderName = HeaderName::from_static("x-tollgate-scopes");
 pub(super) const OVERAGE: HeaderName = HeaderName::from_static("x-tollgate-overage");
 
-/// Every header that an upstream may be given. The nginx recipe overwrites exactly these.
-pub(crate) const ALL: [HeaderName; 7] = [CUSTOMER, LICENSE, PLAN, KEY, USER, SCOPES, OVERAGE];
+/// The headers that the nginx recipe of every release overwrites.
+///
+/// Do not add a name. An installed recipe that lacks it would pass the client's value to the API.
+pub(crate) const REPLACED_BY_NGINX: [HeaderName; 7] =
+    [CUSTOMER, LICENSE, PLAN, KEY, USER, SCOPES, OVERAGE];
 
 /// True if a client must not be able to send this header to the upstream.
 ///
@@ -26,11 +31,6 @@ pub(crate) fn is_reserved(name: &str) -> bool {
         }
         _ => false,
     }
-}
-
-/// The names of the reserved headers that a client sent.
-pub(crate) fn forged(headers: &HeaderMap) -> impl Iterator<Item = &HeaderName> {
-    headers.keys().filter(|name| is_reserved(name.as_str()))
 }
 
 /// The identity headers of an allowed request. A request to a public route has none.
@@ -46,6 +46,7 @@ pub(super) fn headers(decision: &Decision, user: Option<&str>) -> HeaderMap {
         (LICENSE, decision.license().map(|name| name.as_str())),
         (PLAN, decision.plan().map(|name| name.as_str())),
         (KEY, decision.key().map(|name| name.as_str())),
+        (ENVIRONMENT, decision.environment().map(Environment::as_str)),
         (USER, user),
         (SCOPES, Some(&*scopes).filter(|scopes| !scopes.is_empty())),
         (OVERAGE, decision.overage().map(|name| name.as_str())),

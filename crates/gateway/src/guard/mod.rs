@@ -7,6 +7,7 @@
 mod abuse;
 mod client_address;
 mod credential;
+pub(crate) mod header_names;
 pub(crate) mod identity;
 mod measure;
 mod rate_limit;
@@ -24,6 +25,7 @@ pub(crate) use request::Described;
 use crate::auth::signature;
 use http::{HeaderName, header};
 use ipnet::IpNet;
+use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use tollgate_core::account::Name;
 
@@ -36,7 +38,20 @@ pub struct HeaderRules {
     attribute_headers: Vec<(Name, HeaderName)>,
     trusted_proxies: Vec<IpNet>,
     legacy_headers: bool,
+    test_keys: TestKeys,
     pub(crate) signatures: signature::Policy,
+}
+
+/// What an adapter does with keys of the `test` environment, whose usage is never billed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum TestKeys {
+    /// They reach the API, which tells them from live keys by `X-Tollgate-Environment`.
+    #[default]
+    Allow,
+    /// They are refused as `credential_invalid`.
+    Refuse,
 }
 
 /// A setting with a value that cannot be used.
@@ -64,6 +79,7 @@ impl Default for HeaderRules {
             attribute_headers: Vec::new(),
             trusted_proxies: vec![loopback, IpAddr::from(Ipv6Addr::LOCALHOST).into()],
             legacy_headers: false,
+            test_keys: TestKeys::default(),
             signatures: signature::Policy::default(),
         }
     }
@@ -156,6 +172,17 @@ impl HeaderRules {
     pub fn legacy_headers(mut self, enabled: bool) -> Self {
         self.legacy_headers = enabled;
         self
+    }
+
+    /// Sets whether test keys reach the API. By default they do.
+    #[must_use]
+    pub fn test_keys(mut self, test_keys: TestKeys) -> Self {
+        self.test_keys = test_keys;
+        self
+    }
+
+    pub(crate) fn refuses_test_keys(&self) -> bool {
+        self.test_keys == TestKeys::Refuse
     }
 }
 

@@ -1,8 +1,9 @@
 //! [`Described`]: what an adapter knows about a request of the guarded API.
 
 use super::HeaderRules;
+use super::header_names::hyphenated;
 use crate::auth::Authenticator;
-use crate::auth::signature::{ContentDigest, Policy, Purpose, Received, Transport};
+use crate::auth::signature::{ContentDigest, Purpose, Received, Transport};
 use crate::problem::Problem;
 use http::{HeaderMap, HeaderName};
 use std::net::IpAddr;
@@ -24,7 +25,7 @@ const METHOD_OVERRIDES: [&str; 3] = [
 /// A request of the guarded API, as its headers describe it.
 pub(crate) struct Described<'h> {
     headers: &'h HeaderMap,
-    signatures: &'h Policy,
+    rules: &'h HeaderRules,
     credential: &'h str,
     /// The caller, if [`Described::authenticate`] has verified a token or a signature.
     identity: Option<Identity>,
@@ -43,6 +44,7 @@ impl HeaderRules {
         target: Option<(&'h str, &'h str)>,
         source: Option<IpAddr>,
     ) -> Result<Described<'h>, Problem> {
+        self.check_connection(headers)?;
         let target = match target {
             None => Err("The gateway did not pass on the method and path of this request."),
             Some((method, _)) if overrides_method(headers, method) => Err(
@@ -58,7 +60,7 @@ impl HeaderRules {
         let user = self.user_header.as_ref().map(|name| text(headers, name));
         Ok(Described {
             headers,
-            signatures: &self.signatures,
+            rules: self,
             credential: self.credential(headers)?,
             identity: None,
             target,
@@ -92,7 +94,9 @@ impl Described<'_> {
             purpose: Purpose::Admit,
         };
         let signatures = &authenticator.signatures;
-        let verdict = signatures.verify(edge, self.signatures, received).await?;
+        let verdict = signatures
+            .verify(edge, &self.rules.signatures, received)
+            .await?;
         self.identity = Some(verdict.identity);
         verdict.digest
     }
@@ -112,6 +116,7 @@ impl Described<'_> {
         request.source = self.source;
         request.user = self.user;
         request.attributes = &self.attributes;
+        request.refuses_test_keys = self.rules.refuses_test_keys();
         match &self.identity {
             Some(identity) => request.authenticated(identity),
             None => request,
@@ -122,12 +127,7 @@ impl Described<'_> {
 /// True if a backend might serve the request as another method than `method`.
 fn overrides_method(headers: &HeaderMap, method: &str) -> bool {
     headers.iter().any(|(name, value)| {
-        // CGI, WSGI and PHP read an underscore or a dot as a hyphen.
-        let hyphenated = name.as_str().bytes().map(|byte| match byte {
-            b'_' | b'.' => b'-',
-            byte => byte,
-        });
-        let is_named = |known: &&str| hyphenated.clone().eq(known.bytes());
+        let is_named = |known: &&str| hyphenated(name).eq(known.bytes());
         METHOD_OVERRIDES.iter().any(is_named)
             && !value.is_empty()
             && !value.as_bytes().eq_ignore_ascii_case(method.as_bytes())

@@ -1,6 +1,6 @@
 //! The request extensions that the layer reads and adds.
 
-use tollgate_core::account::Name;
+use tollgate_core::account::{Environment, Name};
 use tollgate_core::terms::Feature;
 use tollgate_edge::Decision;
 
@@ -32,6 +32,13 @@ impl Caller {
     #[must_use]
     pub fn key(&self) -> &str {
         self.0.key().map_or("", Name::as_str)
+    }
+
+    /// The key's environment. Usage in `test` is never billed, so do the real work only for `live`.
+    #[must_use]
+    pub fn environment(&self) -> Environment {
+        // The layer creates a `Caller` only for a decision that has one.
+        self.0.environment().unwrap_or(Environment::Test)
     }
 
     /// True if the caller has this scope.

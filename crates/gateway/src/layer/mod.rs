@@ -13,7 +13,7 @@ pub use permit::Permit;
 use crate::auth::Authenticator;
 use crate::auth::oauth::OAuthConfig;
 use crate::auth::signature::{BodyAccess, ContentDigest, Transport};
-use crate::guard::{AbuseGuard, HeaderRules, PenaltyBoxConfig, Reply, SettingError, identity};
+use crate::guard::{AbuseGuard, HeaderRules, PenaltyBoxConfig, Reply, SettingError};
 use crate::problem::Problem;
 use axum::extract::{ConnectInfo, OriginalUri};
 use http::request::Parts;
@@ -175,9 +175,7 @@ impl TollgateLayer {
             Reply::Allow { upstream, client } => (upstream, client),
             Reply::Refuse(problem) => return Err(problem),
         };
-        let mut removed = self.rules.headers_with_credential(&head.headers);
-        removed.extend(identity::forged(&head.headers).cloned());
-        for name in removed {
+        for name in self.rules.withheld_headers(&head.headers) {
             head.headers.remove(name);
         }
         head.headers.extend(upstream);

@@ -1,5 +1,6 @@
 //! The headers that a proxy must remove or add (RFC 9110, section 7.6).
 
+use crate::guard::header_names::{entries, hyphenated};
 use http::header::{self, HeaderName};
 use http::{HeaderMap, HeaderValue};
 use std::net::IpAddr;
@@ -17,14 +18,6 @@ const HOP_BY_HOP: [&str; 8] = [
     "transfer-encoding",
     "upgrade",
 ];
-
-/// The entries of a header that holds a comma-separated list.
-fn entries(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
-    let lines = headers.get_all(name).into_iter();
-    lines
-        .flat_map(|line| line.as_bytes().split(|byte| *byte == b','))
-        .map(<[u8]>::trim_ascii)
-}
 
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let named =
@@ -65,8 +58,8 @@ pub(super) fn accept_trailers(headers: &mut HeaderMap) {
 pub(super) fn set_forwarded(headers: &mut HeaderMap, peer: IpAddr, is_trusted: bool) {
     if !is_trusted {
         let is_claim = |name: &&HeaderName| {
-            let name = name.as_str().replace('_', "-");
-            name.starts_with("x-forwarded-") || name == "forwarded" || name == "x-real-ip"
+            let name: Vec<u8> = hyphenated(name).collect();
+            name.starts_with(b"x-forwarded-") || name == b"forwarded" || name == b"x-real-ip"
         };
         for name in headers.keys().filter(is_claim).cloned().collect::<Vec<_>>() {
             headers.remove(name);

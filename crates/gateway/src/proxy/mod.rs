@@ -127,6 +127,7 @@ impl Upstream {
                 "The header Host appears more than once.",
             ));
         }
+        self.rules.check_connection(request.headers())?;
         let target = Target(self.config.upstream.join(request.uri())?);
         request.extensions_mut().insert(target);
         if request.method() == Method::GET && headers::is_websocket(request.headers()) {

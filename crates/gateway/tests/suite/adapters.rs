@@ -15,7 +15,7 @@ use tollgate_core::credential::{RANDOM_BYTES, compose};
 use tollgate_core::ids::Slot;
 use tollgate_core::rate::Rate;
 use tollgate_edge::{FakeEdge, Reason};
-use tollgate_gateway::{Door, EndUser, HeaderRules, HttpConfig, TollgateLayer};
+use tollgate_gateway::{Caller, Door, EndUser, HeaderRules, HttpConfig, TestKeys, TollgateLayer};
 use tonic::Code;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Endpoint, Server};
@@ -278,6 +278,28 @@ async fn the_layer_holds_a_permit_until_the_body_ends_and_refuses_grpc_calls_in_
     );
     assert_eq!(header(&refused, "content-type"), "application/grpc-web");
     assert_eq!(header(&refused, "x-tollgate-reason"), "rate_limited");
+}
+
+#[tokio::test]
+async fn the_layer_tells_the_environment_or_refuses_a_test_key() {
+    let fake = FakeEdge::new();
+    let key = compose(Environment::Test, Slot::of("acme"), &[7; RANDOM_BYTES]);
+    fake.admit_key(&key, "acme", &[("calls", 1)]).unwrap();
+    let layer = TollgateLayer::new(fake.into_edge());
+    let handler = tower::service_fn(async |request: Request<()>| {
+        let caller = request.extensions().get::<Caller>().unwrap();
+        Ok::<_, Infallible>(Response::new(Body::from(caller.environment().as_str())))
+    });
+    let call = async |test_keys| {
+        let rules = HeaderRules::default().test_keys(test_keys);
+        let request = Request::builder().header("x-api-key", &key.text);
+        let service = layer.clone().with_rules(rules).layer(handler);
+        service.oneshot(request.body(()).unwrap()).await.unwrap()
+    };
+    assert_eq!(call(TestKeys::Refuse).await.status(), 401);
+    // The refusal has not used the only unit.
+    let allowed = call(TestKeys::Allow).await.into_body();
+    assert_eq!(allowed.collect().await.unwrap().to_bytes(), "test");
 }
 
 #[tokio::test]

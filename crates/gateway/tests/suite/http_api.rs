@@ -103,7 +103,7 @@ async fn every_decision_is_a_200_in_the_released_form() {
         &served.post(&body).await,
         &expect![[r#"
             200 OK (application/json)
-            {"allowed":true,"verdict":"allow","reason":"ok","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":1000,"remaining":999,"reset_ms":null,"applies":true},{"name":"calls","kind":"quota","limit":2,"remaining":1,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","route":null,"detail":null}
+            {"allowed":true,"verdict":"allow","reason":"ok","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":1000,"remaining":999,"reset_ms":null,"applies":true},{"name":"calls","kind":"quota","limit":2,"remaining":1,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","environment":"live","route":null,"detail":null}
         "#]],
     );
     let two = format!(r#"{{"credential":"{key}","cost":2}}"#);
@@ -111,14 +111,14 @@ async fn every_decision_is_a_200_in_the_released_form() {
         &served.post(&two).await,
         &expect![[r#"
             200 OK (application/json)
-            {"allowed":false,"verdict":"refuse","reason":"quota_exceeded","refused_by":"calls","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":1000,"remaining":999,"reset_ms":null,"applies":true},{"name":"calls","kind":"quota","limit":2,"remaining":1,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","route":null,"detail":"The quota `calls` is used up. Contact the API's provider to raise it."}
+            {"allowed":false,"verdict":"refuse","reason":"quota_exceeded","refused_by":"calls","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":1000,"remaining":999,"reset_ms":null,"applies":true},{"name":"calls","kind":"quota","limit":2,"remaining":1,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","environment":"live","route":null,"detail":"The quota `calls` is used up. Contact the API's provider to raise it."}
         "#]],
     );
     check(
         &served.post("{}").await,
         &expect![[r#"
             200 OK (application/json)
-            {"allowed":false,"verdict":"refuse","reason":"credential_missing","customer":null,"limits":[],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":null,"plan":null,"route":null,"detail":"This API needs a key. Send it as `Authorization: Bearer <key>` or `x-api-key: <key>`."}
+            {"allowed":false,"verdict":"refuse","reason":"credential_missing","customer":null,"limits":[],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":null,"plan":null,"environment":null,"route":null,"detail":"This API needs a key. Send it as `Authorization: Bearer <key>` or `x-api-key: <key>`."}
         "#]],
     );
     served.edge.deny(&key, Reason::CredentialRevoked);
@@ -187,7 +187,7 @@ async fn a_reservation_is_settled_once_with_what_it_came_to() {
             422 Unprocessable Entity (application/problem+json)
             {"type":"/problems/invalid-field","title":"Invalid field","status":422,"detail":"`cost` is 7 units, but only 6 were reserved; settle those, and report the rest as usage, or send `costs`, which may exceed the reservation","field":"cost"}
             200 OK (application/json)
-            {"settled":2,"costs":{"requests":2}}
+            {"settled":2,"costs":{"requests":2},"environment":"live"}
             404 Not Found (application/problem+json)
             {"type":"/problems/no-such-reservation","title":"No such reservation","status":404,"detail":"no such reservation at this edge: it was already settled or released, it expired and counted in full, or another edge created it"}
             422 Unprocessable Entity (application/problem+json)
@@ -206,7 +206,10 @@ async fn a_reservation_is_settled_once_with_what_it_came_to() {
     let (second, _) = reserve(8).await;
     let body = format!(r#"{{"reservation":{second}}}"#);
     let answer = served.post_to("release", &body).await;
-    assert!(answer.contains(r#"{"settled":0}"#), "{answer}");
+    assert!(
+        answer.contains(r#"{"settled":0,"environment":"live"}"#),
+        "{answer}"
+    );
     // A reservation that expires is charged in full.
     let (third, _) = reserve(5).await;
     served.edge.advance_ms(1000);
@@ -229,9 +232,9 @@ async fn use_that_has_happened_counts_whatever_is_left() {
         &told,
         &expect![[r#"
             200 OK (application/json)
-            {"allowed":true,"verdict":"allow","reason":"ok","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":10,"remaining":2,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","route":null,"detail":null}
+            {"allowed":true,"verdict":"allow","reason":"ok","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":10,"remaining":2,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","environment":"live","route":null,"detail":null}
             200 OK (application/json)
-            {"allowed":true,"verdict":"allow_overage","reason":"overage","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":10,"remaining":0,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","route":null,"detail":null}
+            {"allowed":true,"verdict":"allow_overage","reason":"overage","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":10,"remaining":0,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","environment":"live","route":null,"detail":null}
         "#]],
     );
 }

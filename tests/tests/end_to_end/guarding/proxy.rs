@@ -75,6 +75,7 @@ fn hop_by_hop_headers_and_claims_of_an_untrusted_peer_are_dropped() {
         "Proxy-Authorization: Basic dTpw",
         "X-Forwarded-For: 203.0.113.9",
         "X-Forwarded-Proto: https",
+        "X.Forwarded_For: 203.0.113.9",
         "Forwarded: for=203.0.113.9",
         "Accept: text/plain",
     ];

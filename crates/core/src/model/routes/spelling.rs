@@ -30,6 +30,9 @@ pub(super) struct Reading {
 
 /// Every reading of a path, or `None` if it contains something that no honest client sends: a `.`
 /// or `..` segment, a backslash, a control character, or a broken or doubled percent-encoding.
+///
+/// A path that starts with `//` has none either. A URL parser takes its first segment for a host,
+/// and the rest can be any endpoint, including one that has no route.
 pub(super) fn readings(path: &str) -> Option<Vec<Reading>> {
     let decoded = decode(path, true)?;
     let is_doubled = decoded
@@ -41,6 +44,7 @@ pub(super) fn readings(path: &str) -> Option<Vec<Reading>> {
     };
     if is_doubled
         || path.contains('#')
+        || decoded.starts_with("//")
         || decoded.contains(|c: char| c == '\\' || c.is_control())
         || decoded.split('/').any(is_suspect)
     {

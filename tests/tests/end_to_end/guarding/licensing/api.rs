@@ -177,7 +177,7 @@ fn reservations(setup: &Setup) -> (String, Value) {
     );
     assert_eq!(
         settled,
-        json!({"settled": 1, "costs": {"requests": 1, "tokens": 1200}})
+        json!({"settled": 1, "costs": {"requests": 1, "tokens": 1200}, "environment": "live"})
     );
     assert_eq!(
         send(edge, "extend", &json!({"reservation": id, "ttl_ms": 1})).0,

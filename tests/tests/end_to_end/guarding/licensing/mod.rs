@@ -6,6 +6,7 @@
 )]
 
 mod api;
+mod identity;
 mod limits;
 mod routes;
 mod settling;
