@@ -6,6 +6,7 @@
 use crate::cli::args::{Cli, Command};
 use crate::cli::logging::Log;
 use crate::cli::output::{self, Exit, Failure};
+use crate::cli::terminal::is_active;
 use crate::commands;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ColorChoice, CommandFactory, FromArgMatches, ValueEnum};
@@ -65,11 +66,17 @@ fn parse(words: Vec<OsString>) -> Cli {
     let color = asked.and_then(|value| ColorChoice::from_str(&value, false).ok());
     let command = Cli::command().color(color.unwrap_or_default());
     let is_about_keys = words.iter().any(|word| word == "key" || word == "token");
+    let needs_escapes = words.iter().any(|word| text(word).contains(is_active));
     let matches = command.try_get_matches_from(words);
     let read = matches.and_then(|matches| Cli::from_arg_matches(&matches));
     read.unwrap_or_else(|mut error| {
         if is_about_keys {
             hide_stray_word(&mut error);
+        }
+        // Clap would repeat a wrong argument as it is.
+        if needs_escapes && error.use_stderr() {
+            output::note(error.render().to_string().trim_end());
+            std::process::exit(error.exit_code());
         }
         error.exit()
     })

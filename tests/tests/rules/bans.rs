@@ -90,7 +90,38 @@ const BANS: &[Ban] = &[
         },
         excuse: None,
     },
+    Ban {
+        says: "the binary prints through cli/output.rs, whose streams escape control characters",
+        words: &[
+            "print!",
+            "println!",
+            "eprint!",
+            "eprintln!",
+            "dbg!",
+            "io::stdout",
+            "io::stderr",
+            "stdout()",
+            "stderr()",
+        ],
+        holds_in: |path| in_binary(path) && !path.ends_with("/cli/terminal.rs"),
+        excuse: None,
+    },
+    Ban {
+        says: "commands print TOML from terminal::to_toml, so that its escapes read back",
+        words: &["toml::to_string", "toml::to_string_pretty"],
+        holds_in: |path| {
+            let printers = ["export", "import", "resources"];
+            printers
+                .iter()
+                .any(|name| path.starts_with(&format!("crates/tollgate/src/commands/{name}/")))
+        },
+        excuse: None,
+    },
 ];
+
+fn in_binary(path: &str) -> bool {
+    path.starts_with("crates/tollgate/src/")
+}
 
 fn in_core(path: &str) -> bool {
     path.starts_with("crates/core/src/")
@@ -267,5 +298,8 @@ fn a_ban_holds_where_it_says() {
         caught("crates/edge/src/handle/mod.rs", "    eprintln!();"),
         1
     );
-    assert_eq!(caught("crates/tollgate/src/main.rs", "    eprintln!();"), 0);
+    for line in ["eprintln!();", "let out = std::io::stdout().lock();"] {
+        assert_eq!(caught("crates/tollgate/src/main.rs", line), 1);
+        assert_eq!(caught("crates/tollgate/src/cli/terminal.rs", line), 0);
+    }
 }

@@ -11,6 +11,7 @@ use super::identity::Identity;
 use crate::cli::args::{self, Admin};
 use crate::cli::host::HostPort;
 use crate::cli::output::{Exit, Failure};
+use crate::cli::terminal::one_line;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::{Method, Request, StatusCode};
@@ -558,7 +559,7 @@ fn refused(addr: SocketAddr, status: StatusCode, body: &[u8]) -> Failure {
         problem
             .get(field)
             .and_then(Value::as_str)
-            .map(str::to_owned)
+            .map(|text| one_line(text).into_owned())
     };
     let detail = problem.get("detail").cloned().unwrap_or(Value::Null);
     let mut message = match (text("title"), text("detail")) {
@@ -577,7 +578,7 @@ fn refused(addr: SocketAddr, status: StatusCode, body: &[u8]) -> Failure {
         }
         message.push_str("\n  ");
         match problem {
-            Value::String(line) => message.push_str(line),
+            Value::String(line) => message.push_str(&one_line(line)),
             other => message.push_str(&other.to_string()),
         }
     }

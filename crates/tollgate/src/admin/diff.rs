@@ -6,10 +6,10 @@
 //! a newer node knows.
 
 use crate::cli::output::number;
+use crate::cli::terminal::one_line;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 use tollgate_core::account::WindowId;
 use tollgate_core::calendar::{Changed, StatedCalendar};
 use tollgate_core::catalog::model::FormerPlan;
@@ -41,12 +41,20 @@ pub fn first_lines(diff: &[Value], total: usize, unchanged: u64) -> String {
             .map(|record| as_in_files(&with_terms_as_in_files(resource, record)));
         let is_removed = after.is_null();
         let after = Record::of(&after);
-        text.push_str(&match &before {
-            Value::Null => format!("+ {resource}{}", after.summary()),
-            before if is_removed => format!("- {resource}{}", Record::of(before).summary()),
-            before => format!("~ {resource}{}", Record::of(before).changes(&after)),
-        });
-        text.push('\n');
+        let lines = match &before {
+            Value::Null => after.summary(&format!("+ {resource}")),
+            before if is_removed => Record::of(before).summary(&format!("- {resource}")),
+            before => [
+                vec![format!("~ {resource}")],
+                Record::of(before).changes(&after),
+            ]
+            .concat(),
+        };
+        // The author of a change must not be able to invent lines for its approver.
+        for line in lines {
+            text.push_str(&one_line(&line));
+            text.push('\n');
+        }
     }
     if total > SHOWN_MAX {
         let more = total - SHOWN_MAX;
@@ -232,38 +240,38 @@ impl<'v> Record<'v> {
     }
 
     /// Describes a new record: its fields on one line, and each part on a line of its own.
-    fn summary(&self) -> String {
+    fn summary(&self, heading: &str) -> Vec<String> {
+        let mut lines = vec![format!("{heading}{}", words(&self.fields))];
         let parts = self.parts.iter();
-        let parts = parts.map(|(name, part)| format!("\n    + {name}{}", words(part)));
-        words(&self.fields) + &parts.collect::<String>()
+        lines.extend(parts.map(|(name, part)| format!("    + {name}{}", words(part))));
+        lines
     }
 
     /// Returns one line for each changed field and for each added or removed part.
-    fn changes(&self, after: &Self) -> String {
-        let mut text = fields_changed("", &self.fields, &after.fields);
+    fn changes(&self, after: &Self) -> Vec<String> {
+        let mut lines = fields_changed("", &self.fields, &after.fields);
         let names: BTreeSet<_> = self.parts.keys().chain(after.parts.keys()).collect();
         for name in names {
-            text.push_str(&match (self.parts.get(name), after.parts.get(name)) {
+            lines.extend(match (self.parts.get(name), after.parts.get(name)) {
                 (Some(before), Some(after)) => fields_changed(&format!("{name}."), before, after),
-                (Some(gone), None) => format!("\n    - {name}{}", words(gone)),
-                (None, new) => format!("\n    + {name}{}", new.map(words).unwrap_or_default()),
+                (Some(gone), None) => vec![format!("    - {name}{}", words(gone))],
+                (None, new) => vec![format!(
+                    "    + {name}{}",
+                    new.map(words).unwrap_or_default()
+                )],
             });
         }
-        text
+        lines
     }
 }
 
-fn fields_changed(path: &str, before: &Fields<'_>, after: &Fields<'_>) -> String {
-    let mut text = String::new();
+fn fields_changed(path: &str, before: &Fields<'_>, after: &Fields<'_>) -> Vec<String> {
     let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
-    for name in names {
+    let changed = names.into_iter().filter_map(|name| {
         let [from, to] = [before, after].map(|fields| shown(fields.get(name).copied()));
-        if from != to {
-            // Writing to a string cannot fail.
-            let _ = write!(text, "\n    {path}{name}: {from} → {to}");
-        }
-    }
-    text
+        (from != to).then(|| format!("    {path}{name}: {from} → {to}"))
+    });
+    changed.collect()
 }
 
 fn words(fields: &Fields<'_>) -> String {

@@ -2,8 +2,11 @@
 
 use super::log_filter;
 use super::output::{self, Failure};
+use super::terminal::{Stream, one_line};
 use clap::ColorChoice;
-use std::io::IsTerminal;
+use std::{fmt, io};
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 /// The environment variable that holds the log filter, in the syntax of `tracing`.
 const FILTER_VARIABLE: &str = "TOLLGATE_LOG";
@@ -31,10 +34,11 @@ impl Log {
         let filter = std::env::var(FILTER_VARIABLE).unwrap_or_else(|_| default_filter.to_owned());
         let (filter, warnings) = log_filter::checked(&filter, default_filter);
         let format = std::env::var_os(FORMAT_VARIABLE).unwrap_or_default();
-        let builder = tracing_subscriber::fmt().with_writer(std::io::stderr);
+        let builder = tracing_subscriber::fmt();
         if format == "json" {
             let filter = format!("{ALWAYS}=warn,{QUIET},{filter}");
-            builder.json().with_env_filter(filter).init();
+            let builder = builder.json().with_writer(|| Stream::Err);
+            builder.with_env_filter(filter).init();
             for warning in warnings {
                 tracing::warn!(target: ALWAYS, "{FILTER_VARIABLE}: {warning}");
             }
@@ -50,10 +54,12 @@ impl Log {
             output::warn(format!("{FILTER_VARIABLE}: {warning}"));
         }
         builder
+            .fmt_fields(EscapedFields)
+            .with_writer(|| ColoredLines)
             .with_env_filter(format!("{QUIET},{filter}"))
             .with_ansi(output::is_coloured(
                 color,
-                std::io::stderr().is_terminal(),
+                Stream::Err.is_terminal(),
                 std::env::var_os("NO_COLOR").as_deref(),
             ))
             .init();
@@ -69,5 +75,49 @@ impl Log {
                 tracing::error!(target: ALWAYS, exit_code, "{}", failure.message);
             }
         }
+    }
+}
+
+/// Formats the message and the fields of an event on one line, with escapes.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut out: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        out.write_str(&one_line(&text))
+    }
+}
+
+/// Writes the text log. Its fields are escaped already, and its colors must not be.
+struct ColoredLines;
+
+impl io::Write for ColoredLines {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Stream::Err.write_unescaped(&String::from_utf8_lossy(bytes))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_of_the_text_log_stays_on_one_line() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let log = tracing_subscriber::fmt().fmt_fields(EscapedFields);
+        let log = log.with_writer(file.reopen().unwrap()).finish();
+        let name = "\u{1b}[8m\u{202e}";
+        tracing::subscriber::with_default(log, || tracing::warn!(%name, "one\ntwo"));
+        let logged = std::fs::read_to_string(&file).unwrap();
+        assert!(
+            logged.contains(r"one\ntwo name=\u001b[8m\u202e"),
+            "{logged}"
+        );
     }
 }

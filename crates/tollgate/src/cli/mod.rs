@@ -3,7 +3,9 @@
 pub mod args;
 pub mod audit_file;
 pub mod host;
+pub(crate) mod input;
 pub(crate) mod log_filter;
 pub(crate) mod logging;
 pub mod output;
 pub(crate) mod settings;
+pub(crate) mod terminal;

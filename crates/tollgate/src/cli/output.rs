@@ -2,17 +2,13 @@
 //!
 //! All commands print through this module. Results go to standard output and errors to standard
 //! error. With `--output json`, standard output contains exactly one JSON value.
-#![allow(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the one place that prints"
-)]
 
+use super::terminal::{Stream, one_line};
 use comfy_table::{ContentArrangement, Table, presets};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use std::ffi::OsStr;
-use std::io::{self, BufWriter, IsTerminal, Write};
+use std::io::{self, BufWriter, Write};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use tollgate_api::access::PendingChange;
@@ -151,7 +147,13 @@ pub fn say(format: Format, line: impl AsRef<str>) {
 /// Writes a line to standard output.
 fn print(line: &str) {
     // If standard output cannot be written, there is no useful way to report it.
-    let _ = end_quietly(writeln!(std::io::stdout().lock(), "{line}"));
+    let _ = end_quietly(write_line(Stream::Out, line));
+}
+
+fn write_line(stream: Stream, line: &str) -> io::Result<()> {
+    // The buffer joins a line with its end, so that other threads cannot print in between.
+    let mut out = BufWriter::new(stream);
+    writeln!(out, "{line}").and_then(|()| out.flush())
 }
 
 /// Exits quietly if the reader has closed the pipe, as `| head` does.
@@ -166,7 +168,7 @@ fn end_quietly(written: io::Result<()>) -> io::Result<()> {
 
 /// Prints a failure.
 pub fn complain(failure: &Failure) {
-    eprintln!("tollgate: {}", failure.message);
+    warn(&failure.message);
 }
 
 /// Prints a change that waits for approval. Its secret, if it has one, goes to standard output.
@@ -184,18 +186,26 @@ pub fn show_pending(format: Format, pending: &PendingChange, failure: &Failure) 
 
 /// Prints a warning.
 pub fn warn(line: impl AsRef<str>) {
-    eprintln!("tollgate: {}", line.as_ref());
+    note(format!("tollgate: {}", line.as_ref()));
 }
 
 /// Prints a line of progress to standard error. Unlike the other functions here, it cannot end the
 /// process if nobody reads the output, so it is safe to call while a cleanup is outstanding.
 pub fn note(line: impl AsRef<str>) {
-    let _ = writeln!(io::stderr().lock(), "{}", line.as_ref());
+    let _ = write_line(Stream::Err, line.as_ref());
 }
 
-/// Prints a string unchanged, whatever the format.
+/// Prints text or lines of JSON, whatever the format.
 pub fn verbatim(text: &str) {
     print(text.trim_end());
+}
+
+/// Prints whole rows of CSV. That format has no escapes, so a file or a pipe gets the exact data.
+pub(crate) fn csv_rows(rows: &str) {
+    match Stream::Out.is_terminal() {
+        true => verbatim(rows),
+        false => drop(end_quietly(Stream::Out.write_unescaped(rows))),
+    }
 }
 
 /// Prints a value as JSON, or as the text that `to_text` returns for it.
@@ -210,7 +220,7 @@ pub fn show<T: Serialize>(
     match format {
         Format::Json => {
             // Stream the JSON, because the value may be too large to hold in memory twice.
-            let mut out = BufWriter::new(std::io::stdout().lock());
+            let mut out = BufWriter::new(Stream::Out);
             let written = serde_json::to_writer_pretty(&mut out, value).map_err(io::Error::from);
             end_quietly(
                 written
@@ -229,7 +239,7 @@ pub fn show<T: Serialize>(
     Ok(())
 }
 
-/// Formats a table with a header row. The caller formats the numbers.
+/// Formats a table with a header row, and escapes the line breaks in its cells. The caller formats the numbers.
 #[must_use]
 pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
@@ -238,7 +248,7 @@ pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Stri
         .set_content_arrangement(ContentArrangement::Dynamic);
     table.set_header(head.iter().map(|name| name.to_uppercase()));
     for row in rows {
-        table.add_row(row);
+        table.add_row(row.iter().map(|cell| one_line(cell)));
     }
     table
         .lines()
@@ -301,7 +311,7 @@ impl Progress {
     /// Starts showing progress with the label `what`. `total` is the number of steps, if known.
     #[must_use]
     pub fn new(format: Format, what: &str, total: Option<u64>) -> Self {
-        let terminal = std::io::stderr().is_terminal();
+        let terminal = Stream::Err.is_terminal();
         let bar = (format == Format::Table && terminal).then(|| {
             let (bar, style) = match total {
                 Some(total) => (
@@ -314,7 +324,7 @@ impl Progress {
                 ProgressStyle::with_template(style)
                     .unwrap_or_else(|_| ProgressStyle::default_bar()),
             );
-            bar.set_message(what.to_owned());
+            bar.set_message(one_line(what).into_owned());
             bar
         });
         let plain = (format == Format::Table && !terminal).then(|| Mutex::new((0, Instant::now())));
@@ -339,7 +349,7 @@ impl Progress {
                 state.1 = Instant::now();
                 let of = self.total.map(|total| format!(" of {}", number(total)));
                 let of = of.unwrap_or_default();
-                eprintln!("{}: {}{of}", self.what, number(state.0));
+                note(format!("{}: {}{of}", self.what, number(state.0)));
             }
         }
     }

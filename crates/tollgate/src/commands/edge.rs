@@ -1,6 +1,7 @@
 //! `tollgate edge`: runs an edge and its listeners until SIGTERM, or until the edge fails permanently.
 
 use crate::cli::args::Config;
+use crate::cli::input::read_at_most;
 use crate::cli::output::Failure;
 use crate::cli::settings::{EDGE_PREFIX, Environment, invalid, parse_toml};
 use serde::Deserialize;
@@ -129,13 +130,21 @@ pub(super) async fn serve(
     Ok(())
 }
 
+/// The largest configuration file of an edge, in bytes.
+const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
+
+fn read_config(path: &Path) -> std::io::Result<String> {
+    let bytes = read_at_most(std::fs::File::open(path)?, CONFIG_BYTES_MAX)?;
+    std::io::read_to_string(bytes.as_slice())
+}
+
 /// Reads the configuration of an edge from its file and from the environment.
 ///
 /// # Errors
 /// [`Failure`] naming the file and what is wrong in it.
 pub fn load(path: &Path) -> Result<EdgeFile, Failure> {
     let wrong = |e: &dyn std::fmt::Display| invalid(path, e);
-    let text = std::fs::read_to_string(path).map_err(|e| wrong(&e))?;
+    let text = read_config(path).map_err(|e| wrong(&e))?;
     let environment = Environment::read(EDGE_PREFIX).map_err(Failure::usage)?;
     let base = environment.base_directory(path).map_err(Failure::usage)?;
     let mut file: EdgeFile = environment.parse(&text).map_err(|e| wrong(&e))?;
@@ -154,7 +163,7 @@ pub(super) fn load_oauth(path: &Path) -> Result<OAuthConfig, Failure> {
     let wrong = |e: &dyn std::fmt::Display| {
         Failure::usage(format!("--oauth-config {}: {e}", path.display()))
     };
-    let text = std::fs::read_to_string(path).map_err(|e| wrong(&e))?;
+    let text = read_config(path).map_err(|e| wrong(&e))?;
     let OAuthFile { mut oauth } = parse_toml(&text).map_err(|e| wrong(&e))?;
     oauth.resolve_paths(path.parent().unwrap_or(Path::new("")));
     Ok(oauth)

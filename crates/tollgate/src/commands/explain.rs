@@ -4,6 +4,7 @@ use super::dev::discovery::Running;
 use crate::cli::args::Explain;
 use crate::cli::host::HostPort;
 use crate::cli::output::{Exit, Failure, Format, show};
+use crate::cli::terminal::one_line;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::{Request, StatusCode};
@@ -128,9 +129,9 @@ fn to_text(answer: &Value) -> String {
     let steps = answer["explain"].as_array().into_iter().flatten();
     let steps = (1..).zip(steps.filter_map(Value::as_str));
     let mut lines: Vec<_> = steps
-        .map(|(number, step)| format!("{number:>2}. {step}"))
+        .map(|(number, step)| format!("{number:>2}. {}", one_line(step)))
         .collect();
-    let detail = answer["detail"].as_str();
+    let detail = answer["detail"].as_str().map(one_line);
     lines.extend(detail.map(|detail| format!("\nThe client is told: {detail}")));
     lines.join("\n")
 }

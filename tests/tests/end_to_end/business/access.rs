@@ -185,6 +185,38 @@ fn other_sites_cannot_make_changes_and_anonymous_clients_leave_room() {
 }
 
 #[test]
+fn an_author_cannot_hide_or_forge_lines_and_exports_keep_the_text() {
+    const NOTE: &str = r"ok\u001b[8m\u009b\n~ license/forged";
+    // The quotes and the backslash make a TOML writer choose a literal string, which has no escapes.
+    const NAME: &str = r#"\"a\\b\" \u202ecba"#;
+    let dev = Dev::start();
+    dev.text("certs --dir .tollgate/tls --cluster dev --admin bob");
+    dev.text("change policy --require plans --reason sox");
+    let file = format!(
+        "[[plan]]\nid = \"odd\"\nfeatures = {{ note = \"{NOTE}\" }}\n\
+         [[customer]]\nid = \"odd\"\nname = \"{NAME}\"\n"
+    );
+    dev.write("odd.toml", &file);
+    let id = dev.json("apply -f odd.toml --reason new", Exit::Pending)["change"].take();
+    let shows = |line: &str, escaped: &str| {
+        let text = dev.text(line);
+        assert!(!text.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{text:?}");
+        assert!(!text.contains("\n~ license/forged"), "{text}");
+        assert!(text.contains(escaped), "{line}: {text}");
+        text
+    };
+    shows(&format!("change show {id}"), NOTE);
+    dev.text(&format!("change approve {id} --reason read --admin bob"));
+    shows("plan get odd", NOTE);
+    shows("customer list", r"\u202ecba");
+    for (name, command) in [("a.toml", "export"), ("a.json", "export --output json")] {
+        dev.write(name, &shows(command, NAME));
+        let tried = dev.json(&format!("apply -f {name} --dry-run"), Exit::Ok);
+        assert_eq!(tried["changed"], 0, "{tried}");
+    }
+}
+
+#[test]
 fn a_change_waits_for_another_person_through_a_crash() {
     let dev = Dev::start();
     dev.text("certs --dir .tollgate/tls --cluster dev --admin bob");

@@ -3,5 +3,8 @@
 mod access_log;
 mod admin_client;
 mod backtest;
+mod imports;
 mod log_commands;
 mod log_formats;
+mod memory;
+mod terminal;

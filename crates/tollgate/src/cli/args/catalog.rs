@@ -48,7 +48,7 @@ pub struct Export {
 /// The subcommands of `import`.
 #[derive(Debug, Subcommand)]
 pub enum Import {
-    /// Print the routes and scopes of an OpenAPI 3 document as a catalog file.
+    /// Print the routes and scopes of an OpenAPI 3 or Swagger 2.0 document as a catalog file.
     ///
     /// Each operation becomes a route. The file also has a plan with all scopes, so that it can be
     /// applied as it is. Comments at its top say what could not be expressed exactly.
@@ -56,7 +56,7 @@ pub enum Import {
         /// The document, in YAML or JSON.
         file: PathBuf,
         /// The path that precedes every route, such as /v1, or / for none. By default it is the
-        /// path of the first entry of `servers`.
+        /// path of the first entry of `servers`, or Swagger's `basePath`.
         #[arg(long)]
         base_path: Option<String>,
     },
@@ -171,18 +171,44 @@ pub enum Key {
     .required_unless_present("dry_run")
     .default_value_if("dry_run", "true", "a dry run")))]
 pub struct KeyImport {
-    /// A CSV or NDJSON file, or - for standard input. Its columns are license, either key or sha256,
+    /// A CSV, JSON or NDJSON file, or - for standard input. Its columns are license, either key or sha256,
     /// and optionally name, scopes and expires.
     pub file: PathBuf,
     /// Validate the file and count its new keys without importing them. This needs no --reason.
     #[arg(long)]
     pub dry_run: bool,
+    /// How the file is read.
+    #[command(flatten)]
+    pub options: KeyFileOptions,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
     pub change: Change,
     /// The connection to the admin API.
     #[command(flatten)]
     pub admin: Reach,
+}
+
+/// The options of `key import` that say how its file is read.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct KeyFileOptions {
+    /// Accept keys of fewer than 12 characters, although they are easy to guess.
+    #[arg(long)]
+    pub allow_short_keys: bool,
+    /// The order of day, month and year in dates such as 01/02/2027. Without it, a date that can be
+    /// read in two ways is an error.
+    #[arg(long, value_name = "ORDER")]
+    pub date_order: Option<DateOrder>,
+}
+
+/// The order of the parts of a date.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum DateOrder {
+    /// Day, month, year.
+    Dmy,
+    /// Month, day, year.
+    Mdy,
+    /// Year, month, day.
+    Ymd,
 }
 
 /// The filters of `key list`.

@@ -22,7 +22,7 @@ mod traffic;
 pub use access::{AccessReview, Approval, Decide, NewToken, Policy, ReviewFormat, Token};
 pub use backup::{Backup, BackupFile};
 pub use billing::{Credit, Events};
-pub use catalog::{Apply, Export, Import, Key, KeyImport, Keys};
+pub use catalog::{Apply, DateOrder, Export, Import, Key, KeyFileOptions, KeyImport, Keys};
 pub use chaos::Chaos;
 pub use cluster::{Certs, Cluster, Config, DAYS_MAX, Demo, NewNode, Node, Server, Status};
 pub use connection::{Admin, Change, Reach};

@@ -3,7 +3,7 @@
 use super::time;
 use crate::admin::client::AdminClient;
 use crate::cli::args::{AccessReview, ReviewFormat};
-use crate::cli::output::{Failure, Format, show, table, verbatim};
+use crate::cli::output::{Failure, Format, csv_rows, show, table};
 use tollgate_api::access::{self as api, AccessGrant};
 
 const COLUMNS: [&str; 10] = [
@@ -23,7 +23,7 @@ pub(in crate::commands) async fn run(format: Format, args: &AccessReview) -> Res
     let client = AdminClient::from_args(&args.admin).await?;
     let review: api::AccessReview = client.get("/admin/v1/access-review").await?;
     let format = match args.format {
-        Some(ReviewFormat::Csv) => return to_csv(&review).map(|csv| verbatim(&csv)),
+        Some(ReviewFormat::Csv) => return to_csv(&review).map(|csv| csv_rows(&csv)),
         Some(ReviewFormat::Json) => Format::Json,
         None => format,
     };

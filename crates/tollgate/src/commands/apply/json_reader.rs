@@ -1,5 +1,6 @@
 //! Parses a large JSON catalog one entry at a time.
 
+use crate::cli::input::{TreeSize, json, line_at};
 use serde::Deserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeSet;
@@ -20,6 +21,9 @@ const FIELDS: &[&str] = &[
     "anonymous",
 ];
 
+/// The most bytes of one entry. It leaves room for any indentation of the largest record.
+const ENTRY_BYTES_MAX: usize = 1024 * 1024;
+
 type Add<'a> = &'a mut dyn FnMut(CatalogFile) -> Result<(), String>;
 
 /// Hands all entries of the text to `add`, in order.
@@ -27,9 +31,36 @@ pub(super) fn read(
     text: &str,
     mut add: impl FnMut(CatalogFile) -> Result<(), String>,
 ) -> Result<(), String> {
+    check_sizes(text)?;
     let mut json = serde_json::Deserializer::from_str(text);
     let read = json.deserialize_map(Catalog(&mut add));
     read.and_then(|()| json.end()).map_err(|e| e.to_string())
+}
+
+/// Bounds everything that is parsed at once: each entry, and the two lists that are read whole.
+fn check_sizes(text: &str) -> Result<(), String> {
+    let line = |part: &str| line_at(text, json::offset(text, part));
+    let mut whole_lists = TreeSize::default();
+    for (name, value) in json::members(text) {
+        let is_large = |entry: &&str| entry.len() > ENTRY_BYTES_MAX;
+        let large = match value.starts_with('[') {
+            true => json::parts(value).find(is_large),
+            false => Some(value).filter(is_large),
+        };
+        if let Some(entry) = large.or(Some(name).filter(is_large)) {
+            return Err(format!(
+                "line {}: this entry has more than {ENTRY_BYTES_MAX} bytes. Look for a bracket or a \
+                 quote that is not closed",
+                line(entry)
+            ));
+        }
+        let name = serde_json::from_str::<String>(name).unwrap_or_default();
+        if name == "route" || name == "identity_provider" {
+            let counted = whole_lists.add_json(value);
+            counted.map_err(|excess| format!("line {}: `{name}` has {excess}", line(value)))?;
+        }
+    }
+    Ok(())
 }
 
 struct Catalog<'a>(Add<'a>);

@@ -12,8 +12,8 @@ mod source;
 mod steps;
 mod toml_reader;
 
-pub(super) use records::DEFINITIONS_BYTES_MAX;
-pub(super) use source::{FILE_BYTES_MAX, SPLIT_HINT, read_plans, read_small};
+pub(super) use records::{DEFINITIONS_BYTES_MAX, SPLIT_HINT};
+pub(super) use source::{FILE_BYTES_MAX, read_plans, read_small};
 
 use super::change::{if_match, post};
 use crate::admin::client::AdminClient;

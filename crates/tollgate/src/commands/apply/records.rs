@@ -4,6 +4,7 @@
 //! each other, so they stay together. Every other entry is a *record*: it depends only on the
 //! definitions and on its parent, which is the customer of a license or the license of a key.
 
+use crate::cli::input::{TreeSize, memory_bytes};
 use serde::Serialize;
 use std::collections::HashMap;
 use std::ops::Range;
@@ -18,6 +19,17 @@ use tollgate_core::protocol::credentials::CredentialItem;
 /// The most bytes of a file's definitions, as JSON. It leaves half of a request for records.
 pub(in crate::commands) const DEFINITIONS_BYTES_MAX: usize =
     tollgate_node::admin::STEP_BYTES_MAX / 2;
+
+/// About how much memory a record takes besides its text, including the indexes that find and order it.
+const RECORD_OVERHEAD_BYTES: usize = 200;
+
+/// The advice for a catalog file that is too large.
+pub(in crate::commands) const SPLIT_HINT: &str = "Split the file and apply the parts in order, so that each \
+    record exists before another refers to it";
+
+pub(super) fn out_of_memory() -> String {
+    format!("the file needs more memory than this process can get. {SPLIT_HINT}")
+}
 
 /// The kinds of record, with parents before their children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,15 +178,41 @@ impl Records {
 }
 
 /// Collects and validates the entries of a file.
-#[derive(Default)]
 pub(super) struct Builder {
     file: Records,
+    definitions_size: TreeSize,
+    /// The bytes of memory that the records may take.
+    room: u64,
     /// How many entries of each kind there were, including invalid ones.
     counts: [usize; Kind::ALL.len()],
     problems: Vec<Problem>,
 }
 
 impl Builder {
+    /// Creates a builder that leaves memory for a file's text of `text_bytes`.
+    pub(super) fn new(text_bytes: usize) -> Self {
+        Self {
+            file: Records::default(),
+            definitions_size: TreeSize::default(),
+            room: memory_bytes().saturating_sub(text_bytes as u64),
+            counts: Default::default(),
+            problems: Vec::new(),
+        }
+    }
+
+    /// Makes room for a record, so that a file which is too large is an error and not an abort.
+    fn reserve(&mut self, json: &str) -> Result<(), String> {
+        let Records { text, records, .. } = &mut self.file;
+        // The text is held twice while it grows. The names that precede a record are parts of its JSON.
+        let needed = 2 * text.len() + RECORD_OVERHEAD_BYTES * records.len();
+        let fits = needed as u64 <= self.room
+            && text
+                .try_reserve(2 * json.len() + RECORD_OVERHEAD_BYTES)
+                .is_ok()
+            && records.try_reserve(1).is_ok();
+        fits.then_some(()).ok_or_else(out_of_memory)
+    }
+
     /// Adds some entries, and returns how many of them are records.
     pub(super) fn add(&mut self, mut entries: CatalogFile) -> Result<u64, String> {
         let before: usize = self.counts.iter().sum();
@@ -198,7 +236,11 @@ impl Builder {
     }
 
     fn add_definitions(&mut self, entries: CatalogFile) -> Result<(), String> {
-        self.file.definitions_bytes += to_json(&entries)?.len();
+        let json = to_json(&entries)?;
+        self.definitions_size.add_json(&json).map_err(|excess| {
+            format!("the meters, routes, plans and identity providers have {excess}. {SPLIT_HINT}")
+        })?;
+        self.file.definitions_bytes += json.len();
         if self.file.definitions_bytes > DEFINITIONS_BYTES_MAX {
             return Err(format!(
                 "the meters, routes, plans and identity providers of one file may have at most \
@@ -226,6 +268,7 @@ impl Builder {
         let mut alone = CatalogFile::default();
         for entry in list(entries).drain(..) {
             let json = to_json(&entry)?;
+            self.reserve(&json)?;
             list(&mut alone).push(entry);
             self.add_record(kind, &json, &alone);
             list(&mut alone).clear();

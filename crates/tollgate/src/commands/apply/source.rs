@@ -1,8 +1,10 @@
 //! Reads a catalog file, and runs the validation that does not need the cluster's catalog.
 
-use super::records::{Builder, Records};
+use super::records::{Builder, Records, SPLIT_HINT, out_of_memory};
 use super::{json_reader, progress, toml_reader};
+use crate::cli::input::{line_at, memory_bytes};
 use crate::cli::output::{Failure, warn};
+use crate::cli::terminal::one_line;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
@@ -15,9 +17,8 @@ use tollgate_node::admin::BODY_BYTES_MAX;
 /// cluster holds exports to about half of this, unless they have long ids or much metadata.
 pub(in crate::commands) const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
-/// The advice for a catalog file that is too large.
-pub(in crate::commands) const SPLIT_HINT: &str = "Split the file and apply the parts in order, so that each \
-    record exists before another refers to it";
+/// A file needs at least this many times its size in memory.
+const MEMORY_FACTOR: u64 = 3;
 
 /// A valid catalog file.
 pub(super) enum Source {
@@ -36,13 +37,13 @@ pub(super) fn read(path: &Path) -> Result<Source, Failure> {
         let file: CatalogFile = if is_json {
             serde_json::from_str(text).map_err(|e| wrong(path, e))?
         } else {
-            toml::from_str(text).map_err(|e| wrong(path, toml_error(text, &e)))?
+            toml::from_str(text).map_err(|e| wrong_lines(path, &toml_error(text, &e)))?
         };
         let items = file.validate().map_err(|found| invalid(path, &found))?;
         show_warnings(path, &file);
         return Ok(Source::Small(Box::new(file), items));
     }
-    let (mut builder, progress) = (Builder::default(), progress("reading records", None));
+    let (mut builder, progress) = (Builder::new(text.len()), progress("reading records", None));
     let add = |entries| builder.add(entries).map(|count| progress.advance(count));
     let read = if is_json {
         json_reader::read(text, add)
@@ -58,7 +59,7 @@ pub(super) fn read(path: &Path) -> Result<Source, Failure> {
 
 /// Converts a small file that turned out not to fit one request.
 pub(super) fn into_records(path: &Path, file: CatalogFile) -> Result<Records, Failure> {
-    let mut builder = Builder::default();
+    let mut builder = Builder::new(0);
     builder.add(file).map_err(|why| wrong(path, why))?;
     builder.finish().map_err(|found| invalid(path, &found))
 }
@@ -105,23 +106,39 @@ fn read_text(path: &Path) -> Result<String, String> {
     if size > FILE_BYTES_MAX {
         return Err(too_large(&size));
     }
-    let mut bytes = Vec::with_capacity(usize::try_from(size).unwrap_or(0));
+    let fitting = memory_bytes() / MEMORY_FACTOR;
+    let mut bytes = Vec::new();
+    if size > fitting
+        || bytes
+            .try_reserve_exact(usize::try_from(size).unwrap_or(0))
+            .is_err()
+    {
+        return Err(out_of_memory());
+    }
     // A pipe has no size.
-    let read = file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
-    if read.map_err(|e| e.to_string())? as u64 > FILE_BYTES_MAX {
-        return Err(too_large(&"too many"));
+    let read = file
+        .take(FILE_BYTES_MAX.min(fitting) + 1)
+        .read_to_end(&mut bytes);
+    match read.map_err(|e| e.to_string())? as u64 {
+        read if read > FILE_BYTES_MAX => return Err(too_large(&"too many")),
+        read if read > fitting => return Err(out_of_memory()),
+        _ => {}
     }
     String::from_utf8(bytes).map_err(|_| "the file is not UTF-8. Save it as UTF-8".to_owned())
 }
 
 fn show_warnings(path: &Path, file: &CatalogFile) {
     for warning in file.warnings() {
-        warn(format!("{}: {warning}", path.display()));
+        warn(one_line(&format!("{}: {warning}", path.display())));
     }
 }
 
 fn wrong(path: &Path, why: impl Display) -> Failure {
-    Failure::usage(format!("{}: {why}", path.display()))
+    wrong_lines(path, &one_line(&why.to_string()))
+}
+
+fn wrong_lines(path: &Path, lines: &str) -> Failure {
+    Failure::usage(format!("{}: {lines}", path.display()))
 }
 
 fn invalid(path: &Path, problems: &[Problem]) -> Failure {
@@ -130,20 +147,20 @@ fn invalid(path: &Path, problems: &[Problem]) -> Failure {
     }
     let lines: String = problems
         .iter()
-        .map(|problem| format!("\n  {problem}"))
+        .map(|problem| format!("\n  {}", one_line(&problem.to_string())))
         .collect();
-    wrong(path, format!("{} problems{lines}", problems.len()))
+    wrong_lines(path, &format!("{} problems{lines}", problems.len()))
 }
 
 /// The parser's error quotes the line that is wrong, so only its number is given if the file has a
 /// private key.
 fn toml_error(text: &str, error: &toml::de::Error) -> String {
+    let message = one_line(error.message());
     if !text.contains("PRIVATE KEY") {
-        return error.to_string();
+        return error.to_string().replace(error.message(), &message);
     }
-    let line = toml_reader::line_at(text, error.span().map_or(0, |span| span.start));
+    let line = line_at(text, error.span().map_or(0, |span| span.start));
     format!(
-        "line {line}: {}. The file also has a private key (not shown), which must be removed",
-        error.message()
+        "line {line}: {message}. The file also has a private key (not shown), which must be removed"
     )
 }

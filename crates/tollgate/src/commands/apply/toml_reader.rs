@@ -4,6 +4,7 @@
 //! text at its table headers, and the sections are collected by the first key of their header.
 //! `[[plan.limit]]` thus stays with the last `[[plan]]`, even if other tables stand between them.
 
+use crate::cli::input::line_at;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use tollgate_core::file::CatalogFile;
@@ -15,6 +16,13 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// The most bytes that are parsed at once. Only a single huge entry or inline array reaches this.
 const PIECE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The most tokens that are parsed at once, which is about 100,000 short entries of an inline array.
+/// The tree takes up to 500 bytes for each.
+const PIECE_TOKENS_MAX: usize = 2_000_000;
+
+/// The most table headers in a piece. No valid entry comes near this.
+const PIECE_SECTIONS_MAX: usize = 100_000;
 
 /// More different first keys than this cannot all be known ones.
 const KINDS_MAX: usize = 32;
@@ -31,6 +39,14 @@ impl Piece {
     fn parse(&mut self, text: &str) -> Result<CatalogFile, String> {
         let Self { sections, .. } = std::mem::take(self);
         let joined: String = sections.iter().map(|it| &text[it.clone()]).collect();
+        // Every token has a byte, so only a huge piece needs to be counted.
+        if joined.len() > PIECE_TOKENS_MAX
+            && Source::new(&joined).lex().nth(PIECE_TOKENS_MAX).is_some()
+        {
+            let largest = sections.iter().max_by_key(|section| section.len());
+            let start = largest.map_or(0, |section| section.start);
+            return Err(too_large(text, start, PIECE_TOKENS_MAX, "tokens"));
+        }
         toml::from_str(&joined).map_err(|error: toml::de::Error| {
             let offset = error.span().map_or(0, |span| span.start);
             let mut offsets = sections.iter().flat_map(Range::clone);
@@ -60,11 +76,10 @@ pub(super) fn read(
         piece.sections.push(start..end);
         piece.bytes += end - start;
         if piece.bytes > PIECE_BYTES_MAX {
-            return Err(format!(
-                "line {}: this table or array has more than {PIECE_BYTES_MAX} bytes. Look for a \
-                 bracket that is not closed, and write long lists as tables such as [[customer]]",
-                line_at(text, start)
-            ));
+            return Err(too_large(text, start, PIECE_BYTES_MAX, "bytes"));
+        }
+        if piece.sections.len() > PIECE_SECTIONS_MAX {
+            return Err(too_large(text, start, PIECE_SECTIONS_MAX, "tables"));
         }
         if is_top || has_unknown_kind {
             add(piece.parse(text)?)?;
@@ -76,10 +91,12 @@ pub(super) fn read(
         .try_for_each(|piece| add(piece.parse(text)?))
 }
 
-/// The number of the line that has the byte at `offset`.
-pub(super) fn line_at(text: &str, offset: usize) -> usize {
-    let before = text.bytes().take(offset);
-    1 + before.filter(|byte| *byte == b'\n').count()
+fn too_large(text: &str, offset: usize, most: usize, what: &str) -> String {
+    format!(
+        "line {}: this table or array has more than {most} {what}. Look for a bracket that is not \
+         closed, and write long lists as tables such as [[customer]]",
+        line_at(text, offset)
+    )
 }
 
 /// Finds each bracket that is the first token of a line and is not inside a value.

@@ -2,6 +2,7 @@
 
 use super::report::{Outcome, Report, Row};
 use crate::cli::output::{number, table};
+use crate::cli::terminal::is_active;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use tollgate_core::account::Name;
@@ -60,10 +61,10 @@ pub(super) fn minute(at: Second) -> String {
     text.get(..16).unwrap_or(&text).to_owned()
 }
 
-/// Shortens a name to `width` characters by omitting its middle, and replaces control characters.
+/// Shortens a name to `width` characters by omitting its middle, and replaces control and direction characters.
 pub(super) fn short(name: &str, width: usize) -> String {
     let shown = |c: char| {
-        if c.is_control() {
+        if is_active(c) {
             char::REPLACEMENT_CHARACTER
         } else {
             c

@@ -12,6 +12,7 @@ use crate::admin::client::AdminClient;
 use crate::admin::responses;
 use crate::cli::args::Export;
 use crate::cli::output::{Exit, Failure, Format, Progress, show, warn};
+use crate::cli::terminal::to_toml;
 use new_cluster::NewCluster;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -109,7 +110,7 @@ fn print(format: Format, args: &Export, exported: Exported, when: &str) -> Resul
 
 /// Appends entries as TOML, after an empty line.
 fn append(text: &mut String, entries: &CatalogFile) -> Result<(), Failure> {
-    let written = toml::to_string(entries).map_err(Failure::failed)?;
+    let written = to_toml(entries).map_err(Failure::failed)?;
     if !written.is_empty() {
         text.push('\n');
         text.push_str(&written);

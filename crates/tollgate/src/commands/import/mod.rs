@@ -5,10 +5,11 @@ mod route_table;
 mod yaml;
 
 use crate::cli::args::Import;
+use crate::cli::input::{TreeSize, decode, read_at_most};
 use crate::cli::output::{Failure, Format, show, warn};
+use crate::cli::terminal::{one_line, to_toml};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::io::Read;
 use std::path::Path;
 use tollgate_core::file::{CatalogFile, PlanEntry, field::Field};
 use tollgate_core::routes::Route;
@@ -26,19 +27,19 @@ type Notes = BTreeSet<String>;
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if the file cannot be read or is not an OpenAPI 3 document with operations.
+/// Fails if the file cannot be read or is not an OpenAPI 3 or Swagger 2.0 document with operations.
 pub fn run(format: Format, command: &Import) -> Result<(), Failure> {
     let Import::Openapi {
         file: path,
         base_path,
     } = command;
     let converted = read(path).and_then(|text| convert(&text, base_path.as_deref()));
-    let (file, notes) =
-        converted.map_err(|why| Failure::usage(format!("{}: {why}", path.display())))?;
+    let (file, notes) = converted
+        .map_err(|why| Failure::usage(format!("{}: {}", path.display(), one_line(&why))))?;
     let text = written(&file, &notes)?;
     match format {
         // JSON has no comments.
-        Format::Json => notes.iter().for_each(warn),
+        Format::Json => notes.iter().for_each(|note| warn(one_line(note))),
         Format::Table if notes.is_empty() => {}
         Format::Table => warn("read the notes at the top of the output before you apply it"),
     }
@@ -53,28 +54,35 @@ pub fn run(format: Format, command: &Import) -> Result<(), Failure> {
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let file = std::fs::File::open(path);
-    file.and_then(|file| file.take(DOCUMENT_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|e| e.to_string())?;
-    if bytes.len() as u64 > DOCUMENT_BYTES_MAX {
-        return Err(format!("the file has more than {DOCUMENT_BYTES_MAX} bytes"));
+    let bytes = std::fs::File::open(path).and_then(|file| read_at_most(file, DOCUMENT_BYTES_MAX));
+    decode(bytes.map_err(|e| e.to_string())?, DOCUMENT_BYTES_MAX)
+}
+
+fn parse(text: &str) -> Result<Value, String> {
+    if text.trim_start().starts_with('/') {
+        return Err(
+            "the document begins with a comment, which JSON does not allow. Remove it".to_owned(),
+        );
     }
-    String::from_utf8(bytes).map_err(|_| "the file is not UTF-8. Save it as UTF-8".to_owned())
+    if !text.trim_start().starts_with('{') {
+        return yaml::parse(text);
+    }
+    let counted = TreeSize::default().add_json(text);
+    counted.map_err(|excess| too_large(&excess))?;
+    // YAML can begin with a brace too, but broken JSON is far more likely then.
+    serde_json::from_str(text)
+        .or_else(|error| yaml::parse(text).map_err(|_| format!("invalid JSON: {error}")))
+}
+
+fn too_large(excess: &str) -> String {
+    format!(
+        "the document has {excess}. Remove its schemas and examples, which the import does not need"
+    )
 }
 
 fn convert(text: &str, base_path: Option<&str>) -> Result<(CatalogFile, Notes), String> {
-    let text = text.trim_start_matches('\u{feff}');
-    let document: Value = match serde_json::from_str(text) {
-        Ok(document) => document,
-        // YAML can begin with a brace too, but broken JSON is far more likely then.
-        Err(error) if text.trim_start().starts_with('{') => {
-            yaml::parse(text).map_err(|_| format!("invalid JSON: {error}"))?
-        }
-        Err(_) => yaml::parse(text)?,
-    };
     let mut notes = Notes::new();
-    let operations = openapi::operations(&document, base_path, &mut notes)?;
+    let operations = openapi::operations(&parse(text)?, base_path, &mut notes)?;
     let file = catalog(&route_table::routes(operations, &mut notes)?);
     match file
         .validate()
@@ -108,14 +116,11 @@ fn written(file: &CatalogFile, notes: &Notes) -> Result<String, Failure> {
         text.push_str(&format!("# The plan {PLAN} at the end has every scope and no limits. Copy scopes from it into your plans.\n"));
     }
     for note in notes {
-        text.push_str(&format!(
-            "# Note: {}\n",
-            note.replace(char::is_control, " ")
-        ));
+        text.push_str(&format!("# Note: {}\n", one_line(note)));
     }
     Ok(format!(
         "{text}\n{}",
-        toml::to_string(file).map_err(Failure::failed)?
+        to_toml(file).map_err(Failure::failed)?
     ))
 }
 

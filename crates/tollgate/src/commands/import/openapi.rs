@@ -1,4 +1,4 @@
-//! Lists the operations of an OpenAPI 3 document, each with its full path and its security.
+//! Lists the operations of an OpenAPI 3 or Swagger 2.0 document, each with its full path and its security.
 
 use super::Notes;
 use serde_json::Value;
@@ -11,6 +11,17 @@ const METHODS: [&str; 9] = [
 
 /// The longest chain of path items that refer to each other.
 const REFERENCES_MAX: usize = 16;
+
+/// The longest path, URL or reference, in bytes. Many operations may inherit one, so these bounds keep
+/// a small document from taking much memory or time.
+const TEXT_BYTES_MAX: usize = 4 * PATTERN_BYTES_MAX;
+
+/// How many servers are compared with the first.
+const SERVERS_MAX: usize = 32;
+
+/// The most bytes of the security requirements of all operations, and what each name adds to its own.
+const SECURITY_BYTES_MAX: usize = 32 << 20;
+const NAME_OVERHEAD_BYTES: usize = 32;
 
 /// One method on one path.
 pub(super) struct Operation {
@@ -29,10 +40,16 @@ pub(super) fn operations(
     base_path: Option<&str>,
     notes: &mut Notes,
 ) -> Result<Vec<Operation>, String> {
-    check_version(document)?;
-    let mut operations = Vec::new();
+    let swagger_base = swagger_base_path(document)?;
+    let base_path = base_path.or(swagger_base);
+    let (mut operations, mut security_bytes) = (Vec::new(), 0);
     let paths = document["paths"].as_object().into_iter().flatten();
     for (path, item) in paths.filter(|(path, _)| !path.starts_with("x-")) {
+        if path.len() > TEXT_BYTES_MAX {
+            return Err(format!(
+                "paths: a path has more than {TEXT_BYTES_MAX} bytes"
+            ));
+        }
         if !path.starts_with('/') {
             return Err(format!("paths: `{path}` must start with /"));
         }
@@ -67,9 +84,16 @@ pub(super) fn operations(
             };
             let (method, path) = (method.to_ascii_uppercase(), format!("{base}{path}"));
             let security = operation.get("security").or(document.get("security"));
+            security_bytes += security.map_or(0, bytes_of);
+            if security_bytes > SECURITY_BYTES_MAX {
+                return Err(wrong(format!(
+                    "the operations have too many scopes: together more than {SECURITY_BYTES_MAX} bytes"
+                )));
+            }
+            let id = operation["operationId"].as_str();
             operations.push(Operation {
                 scopes: scopes(security, &format!("{method} {path}"), notes).map_err(wrong)?,
-                id: operation["operationId"].as_str().map(str::to_owned),
+                id: id.map(|id| id.chars().take(TEXT_BYTES_MAX).collect()),
                 method,
                 path,
             });
@@ -86,24 +110,49 @@ pub(super) fn operations(
     Ok(operations)
 }
 
-fn check_version(document: &Value) -> Result<(), String> {
-    let version = document["openapi"].to_string();
-    match version.trim_matches('"').split('.').next() {
-        Some("3") => Ok(()),
-        _ if document.get("swagger").is_some() => {
-            Err("this is a Swagger 2.0 document. Convert it to OpenAPI 3 first".to_owned())
-        }
-        _ => Err(
-            "this is not an OpenAPI 3 document: it needs a field such as `openapi: 3.1.0`"
-                .to_owned(),
-        ),
+/// Checks the version, and returns the base path if it is Swagger 2.0. That has `basePath` in place
+/// of `servers`, and otherwise states paths and security as OpenAPI 3 does.
+fn swagger_base_path(document: &Value) -> Result<Option<&str>, String> {
+    let is_major = |field: &str, major: &str| match &document[field] {
+        Value::String(version) => version.split('.').next() == Some(major),
+        Value::Number(version) => version.to_string().split('.').next() == Some(major),
+        _ => false,
+    };
+    if is_major("openapi", "3") {
+        return Ok(None);
     }
+    if !is_major("swagger", "2") {
+        return Err(
+            "this is not an OpenAPI 3 or Swagger 2.0 document: it needs a field such as \
+                    `openapi: 3.1.0` or `swagger: '2.0'`"
+                .to_owned(),
+        );
+    }
+    match &document["basePath"] {
+        Value::Null => Ok(Some("/")),
+        Value::String(path) if path.len() <= TEXT_BYTES_MAX => Ok(Some(path)),
+        _ => Err("basePath: expected a path such as /v1".to_owned()),
+    }
+}
+
+/// About how much memory the names in a value take when they are copied.
+fn bytes_of(value: &Value) -> usize {
+    let inside = match value {
+        Value::String(text) => text.len(),
+        Value::Array(list) => list.iter().map(bytes_of).sum(),
+        Value::Object(entries) => entries.values().map(bytes_of).sum(),
+        _ => 0,
+    };
+    NAME_OVERHEAD_BYTES + inside
 }
 
 /// A path item, followed by the items that it refers to.
 fn referred<'a>(document: &'a Value, mut item: &'a Value) -> Result<Vec<&'a Value>, String> {
     let mut items = vec![item];
     while let Some(target) = item["$ref"].as_str() {
+        if target.len() > TEXT_BYTES_MAX {
+            return Err(format!("$ref has more than {TEXT_BYTES_MAX} bytes"));
+        }
         let Some(pointer) = target.strip_prefix('#') else {
             return Err(format!(
                 "$ref points to another file, {target}. Bundle the document into one file first"
@@ -129,7 +178,7 @@ fn referred<'a>(document: &'a Value, mut item: &'a Value) -> Result<Vec<&'a Valu
 
 /// The base path of the first server.
 fn base_of(servers: &[Value], notes: &mut Notes) -> Result<String, String> {
-    let mut paths = servers.iter().map(server_path);
+    let mut paths = servers.iter().take(SERVERS_MAX).map(server_path);
     let first = paths.next().transpose()?.unwrap_or_default();
     if let Some(other) = paths.flatten().find(|other| *other != first) {
         notes.insert(format!(
@@ -145,19 +194,24 @@ fn server_path(server: &Value) -> Result<String, String> {
     let template = server["url"]
         .as_str()
         .ok_or_else(|| wrong("an entry has no `url`"))?;
+    let too_long = || wrong("a `url` is too long");
+    if template.len() > TEXT_BYTES_MAX {
+        return Err(too_long());
+    }
     let mut parts = template.split('{');
     let mut url = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (name, after) = part.split_once('}').unwrap_or((part, ""));
         match &server["variables"][name]["default"] {
+            Value::String(value) if value.len() > TEXT_BYTES_MAX => return Err(too_long()),
             Value::String(value) => url.push_str(value),
             Value::Number(value) => url.push_str(&value.to_string()),
             // This matters only if it turns out to be in the path.
             _ => url.push_str(&format!("{{{name}}}")),
         }
         url.push_str(after);
-        if url.len() > 4 * PATTERN_BYTES_MAX {
-            return Err(wrong("a `url` is too long"));
+        if url.len() > TEXT_BYTES_MAX {
+            return Err(too_long());
         }
     }
     let url = url.split(['?', '#']).next().unwrap_or_default().trim();

@@ -105,9 +105,19 @@ fn a_document_that_cannot_be_imported_says_why() {
     let level = |n: usize| format!("a{n}: &a{n} [{}]\n", format!("*a{},", n - 1).repeat(10));
     let bomb = format!("a0: &a0 lol\n{}", (1..20).map(level).collect::<String>());
     for (text, why) in [
-        (String::new(), "not an OpenAPI 3 document"),
-        ("swagger: '2.0'".to_owned(), "Swagger 2.0"),
+        (String::new(), "not an OpenAPI 3 or Swagger 2.0 document"),
+        ("swagger: '1.2'".to_owned(), "not an OpenAPI 3"),
+        (
+            "swagger: 2.0\nbasePath: []".to_owned(),
+            "basePath: expected",
+        ),
+        ("? [a]\n: b".to_owned(), "a key must be a string"),
+        (
+            paths(&format!("? /{}\n  : {{}}", "a".repeat(3000))),
+            "a path has more than",
+        ),
         ("{\"openapi\": \"3.0.0\"".to_owned(), "invalid JSON"),
+        ("// An API\n{}".to_owned(), "begins with a comment"),
         ("a: [".to_owned(), "invalid YAML"),
         (paths("{}"), "no operations"),
         (

@@ -1,8 +1,11 @@
-//! Reads a YAML document into a JSON value, with bounds on its depth and on what aliases expand to.
+//! Reads a YAML document into a JSON value, with bounds on its size, on its depth and on what aliases expand to.
 //!
 //! Every scalar other than null becomes a string, which is all that the import needs.
 
+use super::too_large;
+use crate::cli::input::TreeSize;
 use serde_json::{Map, Value};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
@@ -17,6 +20,13 @@ const COPIED_BYTES_MAX: usize = 128 << 20;
 /// An estimate of the memory of a value, without the text in it.
 const VALUE_BYTES: usize = 128;
 
+/// The same for a mapping, which reserves room for several entries.
+const MAPPING_BYTES: usize = 768;
+
+/// The most punctuation marks that the parser may read without reporting anything. It keeps all
+/// tokens of a list or mapping in brackets until its end, in case it turns out to be a key.
+const MARKS_AHEAD_MAX: usize = 500_000;
+
 #[derive(Clone)]
 struct Node {
     value: Value,
@@ -26,7 +36,10 @@ struct Node {
 
 impl Node {
     fn new(value: Value) -> Self {
-        let bytes = VALUE_BYTES + value.as_str().map_or(0, str::len);
+        let bytes = match &value {
+            Value::Object(_) => MAPPING_BYTES,
+            other => VALUE_BYTES + other.as_str().map_or(0, str::len),
+        };
         Self {
             value,
             bytes,
@@ -45,14 +58,28 @@ struct Open {
 
 /// Parses the first document of a text.
 pub(super) fn parse(text: &str) -> Result<Value, String> {
-    let mut parser = Parser::new_from_str(text);
+    let marks_ahead = Cell::new(0);
+    let mut parser = Parser::new(text.chars().take_while(|c| {
+        marks_ahead.set(marks_ahead.get() + usize::from(c.is_ascii_punctuation()));
+        marks_ahead.get() <= MARKS_AHEAD_MAX
+    }));
+    let (mut size, mut line) = (TreeSize::default(), 1);
     let (mut open, mut anchors, mut copied) =
         (Vec::<Open>::new(), BTreeMap::<usize, Node>::new(), 0);
     loop {
-        let (event, at) = parser
-            .next_token()
-            .map_err(|error| format!("invalid YAML: {error}"))?;
-        let wrong = |why: &str| format!("line {}: {why}", at.line());
+        let next = parser.next_token();
+        if marks_ahead.take() > MARKS_AHEAD_MAX {
+            return Err(format!(
+                "line {line}: the next string, or list or mapping in brackets, has more than \
+                 {MARKS_AHEAD_MAX} punctuation marks. Convert the document to JSON"
+            ));
+        }
+        let (event, at) = next.map_err(|error| format!("invalid YAML: {error}"))?;
+        line = at.line();
+        let wrong = |why: &str| format!("line {line}: {why}");
+        size.containers += usize::from(matches!(event, Event::SequenceEnd | Event::MappingEnd));
+        size.values += usize::from(!matches!(event, Event::SequenceEnd | Event::MappingEnd));
+        size.check().map_err(|excess| too_large(&excess))?;
         let mut copy = |node: &Node| {
             copied += node.bytes;
             let why = format!("the aliases expand to more than {COPIED_BYTES_MAX} bytes");
@@ -90,7 +117,8 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
             {
                 (Node::new(Value::Null), anchor)
             }
-            Event::Scalar(text, _, anchor, _) => (Node::new(Value::String(text)), anchor),
+            // The parser's strings have spare capacity, which a copy does not.
+            Event::Scalar(text, _, anchor, _) => (Node::new(text.as_str().into()), anchor),
             Event::Alias(anchor) => {
                 let node = anchors
                     .get(&anchor)
@@ -123,7 +151,14 @@ impl Open {
         match (&mut self.node.value, self.key.take(), child.value) {
             (Value::Array(list), _, value) => list.push(value),
             (_, None, Value::String(key)) => self.key = Some(key),
-            (_, None, key) => self.key = Some(key.to_string()),
+            (_, None, Value::Null) => self.key = Some("null".to_owned()),
+            (_, None, _) => {
+                return Err(
+                    "a key must be a string, not a list or a mapping. Put quotes around \
+                            text such as {{name}}"
+                        .to_owned(),
+                );
+            }
             // A merge key supplies the entries that the mapping does not have itself.
             (Value::Object(entries), Some(key), value) if key == "<<" => {
                 let merged = match value {

@@ -1,20 +1,18 @@
 //! `tollgate key import`: validates a file against the catalog, and then imports it in batches.
 
-use super::import_file::{self, Row};
+use super::import_file::{self, FILE_BYTES_MAX, KeyFile, Row};
 use crate::admin::client::AdminClient;
 use crate::cli::args::KeyImport;
+use crate::cli::input::read_at_most;
 use crate::cli::output::{Exit, Failure, Format, Progress, number, show, warn};
 use crate::commands::change::if_match;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fs::File;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use tollgate_api::access::PendingChange;
 use tollgate_core::catalog::PROBLEMS_MAX;
 use tollgate_core::file::IMPORT_REQUEST_KEYS_MAX;
-
-/// The largest file, in bytes. It has room for a million keys with their names.
-const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// The space for keys in one request.
 const BATCH_BYTES_MAX: usize = tollgate_node::admin::BODY_BYTES_MAX / 2;
@@ -42,7 +40,11 @@ impl Summary {
 }
 
 pub(super) async fn run(format: Format, args: &KeyImport) -> Result<(), Failure> {
-    let rows = import_file::parse(&read(args)?).map_err(|problems| invalid(args, problems))?;
+    let parsed = import_file::parse(read(args)?, args.options);
+    let KeyFile { rows, warnings } = parsed.map_err(|problems| invalid(args, problems))?;
+    for warning in warnings {
+        warn(format!("{}: {warning}", source(args)));
+    }
     let client = AdminClient::from_args(&args.admin).await?;
     let batches = batches(&rows);
 
@@ -101,14 +103,10 @@ fn read(args: &KeyImport) -> Result<Vec<u8>, Failure> {
         true => Box::new(std::io::stdin()),
         false => Box::new(File::open(&args.file).map_err(unreadable)?),
     };
-    let mut bytes = Vec::new();
-    let mut input = input.take(FILE_BYTES_MAX + 1);
-    input.read_to_end(&mut bytes).map_err(unreadable)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        let problem = format!("the file has more than {FILE_BYTES_MAX} bytes. Split it");
-        return Err(invalid(args, vec![problem]));
-    }
-    Ok(bytes)
+    read_at_most(input, FILE_BYTES_MAX).map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => invalid(args, vec![format!("{error}. Split it")]),
+        _ => unreadable(error),
+    })
 }
 
 fn invalid(args: &KeyImport, mut problems: Vec<String>) -> Failure {

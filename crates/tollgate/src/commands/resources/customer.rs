@@ -3,6 +3,7 @@
 use super::{Resource, create, get, given, list, or_dash, update};
 use crate::cli::args;
 use crate::cli::output::{Failure, Format};
+use crate::cli::terminal::one_line;
 use tollgate_api::catalog::{Customer, CustomerPatch, NewCustomer};
 
 /// Runs the command.
@@ -68,7 +69,7 @@ impl Resource for Customer {
     fn details(&self) -> Vec<String> {
         let entries = self.metadata.iter();
         entries
-            .map(|(key, value)| format!("metadata {key}: {value}"))
+            .map(|(key, value)| format!("metadata {key}: {}", one_line(value)))
             .collect()
     }
 }

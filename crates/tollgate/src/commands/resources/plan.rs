@@ -3,6 +3,7 @@
 use super::{Resource, create, get, given, list, or_dash, update};
 use crate::cli::args;
 use crate::cli::output::{Failure, Format};
+use crate::cli::terminal::to_toml;
 use std::collections::BTreeMap;
 use tollgate_api::catalog::{NewPlan, Plan, PlanPatch};
 
@@ -70,7 +71,7 @@ impl Resource for Plan {
             .definition
             .iter()
             .map(|plan| BTreeMap::from([("plan", [plan])]));
-        let texts = files.filter_map(|file| toml::to_string(&file).ok());
+        let texts = files.filter_map(|file| to_toml(&file).ok());
         texts.map(|text| format!("\n{}", text.trim_end())).collect()
     }
 }

@@ -4,7 +4,7 @@ use super::page;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::filtered;
 use crate::cli::args::{RecordFormat, UsageExport};
-use crate::cli::output::{Failure, Format, number, show, verbatim, warn};
+use crate::cli::output::{Failure, Format, csv_rows, number, show, verbatim, warn};
 use crate::commands::unknown_filter::warn_if_unknown;
 use serde::Serialize;
 use serde_json::json;
@@ -34,7 +34,10 @@ pub(super) async fn run(format: Format, args: &UsageExport) -> Result<(), Failur
         Some(path) => to_file(&client, args, path).await?,
         None => {
             let print = |text: &str| {
-                verbatim(text);
+                match args.format {
+                    RecordFormat::Csv => csv_rows(text),
+                    RecordFormat::Ndjson | RecordFormat::Cloudevents => verbatim(text),
+                }
                 Ok(())
             };
             export(&client, args, print).await?

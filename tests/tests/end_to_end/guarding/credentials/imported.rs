@@ -80,7 +80,7 @@ fn imported_keys_work_and_a_repeated_import_revives_nothing() {
     let [shop, hashed, old, short] = [
         "sk_live_shop/1+2=",
         "by-its-hash-only",
-        "sk_old",
+        "sk_old_0123456789",
         "00abcdef0123",
     ];
     let file = format!(
@@ -150,11 +150,11 @@ fn a_file_with_a_mistake_imports_nothing_and_shows_no_key() {
     let before = setup.admin(&["key", "list"]);
     // The mistakes that only a node can find come after a whole batch of good keys.
     let good: String = (0..1000)
-        .map(|n| format!("acme-pro,SECRET-{n}\n"))
+        .map(|n| format!("acme-pro,SECRET-{n:08}\n"))
         .collect();
     let file = format!(
-        "license,key,scopes\n{good}SECRET-swapped,acme-pro\nglobex-pro,SECRET-taken\n\
-         acme-pro,SECRET-new,SECRET-scope\n"
+        "license,key,scopes\n{good}SECRET-swapped,enterprise-plus\nglobex-pro,SECRET-taken\n\
+         acme-pro,SECRET-newest,SECRET-scope\n"
     );
     let said = import(&setup, &file);
     let words = [
