@@ -1,4 +1,5 @@
-//! Proves that every test with `#[ignore]` runs in a step of `cargo xtask ci` or `cargo xtask full`.
+//! Proves that every test with `#[ignore]` runs in a step of `cargo xtask ci` or `cargo xtask full`,
+//! or is the child process of another test.
 
 use crate::run::root;
 use crate::steps::{CI, FULL, Step};
@@ -39,10 +40,15 @@ fn every_ignored_test_runs_in_the_step_that_it_names() {
     for file in files {
         let text = fs::read_to_string(&file).unwrap();
         let file = file.to_str().unwrap();
-        for line in text
-            .lines()
-            .filter(|line| line.trim().starts_with("#[ignore"))
-        {
+        let lines = text.lines().zip(text.lines().skip(1));
+        for (line, next) in lines.filter(|(line, _)| line.trim().starts_with("#[ignore")) {
+            if line.contains("a child process") {
+                let name = next.trim_start_matches("fn ").trim_end_matches("() {");
+                let is_started =
+                    text.contains(&format!("::{name}\"")) && text.contains("\"--ignored\"");
+                assert!(is_started, "{file}: no test starts {name}");
+                continue;
+            }
             let names = |step: &&Step| line.contains(&format!("`cargo xtask {}`", step.name));
             let step = CI.iter().chain(FULL).find(names);
             assert!(

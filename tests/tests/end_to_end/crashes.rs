@@ -1,11 +1,11 @@
 //! Tests what a crash, a graceful stop and a lowered quota cost a customer.
 
 use crate::cluster::Cluster;
-use crate::process::{Exit, get, until};
+use crate::guarding::setup::{address, greeting, start_dev};
+use crate::process::{Exit, get, post, run, until};
 use crate::quota::{allow, reason};
 use crate::{check, credential_under, usage};
 use serde_json::{Value, json};
-use std::time::Duration;
 
 /// A rate that gains nothing while a test runs. On a busy machine an answer can come too late and lose
 /// its token, so these tests ask for only part of the burst. The core's tests count exactly.
@@ -150,20 +150,40 @@ fn an_edge_that_stops_gracefully_returns_the_tokens_of_its_share() {
     admit(&cluster, &credential, 4);
 }
 
-/// A burst is lost if its slot moves twice during the restart, which happens when a busy machine starts the
-/// nodes seconds apart. The test therefore asks for one restart in three that keeps it. Without the saved
-/// buckets, none does.
+/// With one node, a slot moves exactly once in a restart. With more it can move twice, which costs the burst.
+/// `core/tests/suite/shares/restarts.rs` shows that loss, and the guarantees state it.
 #[test]
-fn a_graceful_restart_of_the_whole_cluster_keeps_the_burst() {
-    let keeps_the_burst = |_| {
-        let (mut cluster, credential) = start(SLOW_RATE);
-        cluster.stop_edge();
-        cluster.stop_nodes_together();
-        cluster.start_nodes();
-        cluster.start_edge();
-        let is_allowed = |_: &u32| check(&cluster, &credential)["allowed"] == true;
-        let attempts = (0..100).inspect(|_| std::thread::sleep(Duration::from_millis(100)));
-        attempts.filter(is_allowed).take(4).count() == 4
+fn a_graceful_restart_keeps_the_burst_through_the_saved_buckets() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("catalog.toml"), catalog(SLOW_RATE)).unwrap();
+    let start = || {
+        start_dev(
+            dir.path(),
+            &["--catalog", "catalog.toml", "--output", "json"],
+        )
     };
-    assert!((0..3).any(keeps_the_burst));
+    let (dev, _) = start();
+    let create = "key create --license acme-starter --reason test --output json";
+    let key = run(dir.path(), &create.split(' ').collect::<Vec<_>>(), &[]).json(Exit::Ok);
+    let body = json!({"credential": key["credential"]}).to_string();
+    let reason = |printed: &str| {
+        let (_, answer) = post(&address(&greeting(printed)["http"]), "/v1/check", &body)?;
+        let reason = serde_json::from_str::<Value>(&answer).unwrap()["reason"].take();
+        (reason != "unavailable").then_some(reason)
+    };
+    dev.stop();
+
+    let (dev, printed) = start();
+    for number in 1..=4 {
+        // The buckets arrive through the log, a moment after the start.
+        until(&format!("check {number} of 4 to be admitted"), || {
+            reason(&printed).filter(|reason| reason == "ok")
+        });
+    }
+    dev.stop();
+
+    // Without the file, the rest of the burst is gone.
+    std::fs::remove_file(dir.path().join(".tollgate/node/buckets")).unwrap();
+    let (_dev, printed) = start();
+    assert_eq!(until("a decision", || reason(&printed)), "rate_limited");
 }

@@ -49,7 +49,7 @@ pub(crate) fn python(tool: &str) -> Command {
     let mut command = Command::new("python3");
     command
         .env("PYTHONPATH", directory(tool).join("python"))
-        .env("PYTHONDONTWRITEBYTECODE", "1");
+        .env("PYTHONPYCACHEPREFIX", root().join("target/pycache"));
     command
 }
 

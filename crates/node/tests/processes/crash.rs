@@ -223,12 +223,11 @@ async fn start_as_openraft_does(log: &mut LogStore, state: &mut StateStore) -> O
     }
 }
 
-/// Only does something when a parent below starts it with a directory to work in.
+/// Writes to the store in `CRASH_CHILD_DIR`, and prints what was acknowledged.
 #[test]
+#[ignore = "a child process that other tests start"]
 fn child_process() {
-    let Ok(dir) = std::env::var("CRASH_CHILD_DIR") else {
-        return;
-    };
+    let dir = std::env::var("CRASH_CHILD_DIR").unwrap();
     let plain = std::env::var("CRASH_CHILD_PLAIN").is_ok();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -361,11 +360,9 @@ impl Told {
 }
 
 /// The layer that loses unsynced writes, compiled once.
-fn layer() -> Option<&'static Path> {
-    static LAYER: OnceLock<Option<PathBuf>> = OnceLock::new();
-    LAYER
-        .get_or_init(|| shim::compile("lose_unsynced"))
-        .as_deref()
+fn layer() -> &'static Path {
+    static LAYER: OnceLock<PathBuf> = OnceLock::new();
+    LAYER.get_or_init(|| shim::compile("lose_unsynced"))
 }
 
 /// A snapshot of a state far ahead of what a life reaches.
@@ -402,6 +399,7 @@ fn live(layer: &Path, dir: &Path, settings: &[(&str, String)]) -> Life {
     std::fs::create_dir_all(&undo).unwrap();
     let output = Command::new(std::env::current_exe().unwrap())
         .args([
+            "--ignored",
             "--exact",
             "crash::child_process",
             "--nocapture",
@@ -520,7 +518,7 @@ fn crash_everywhere(layer: &Path, points: u64, more: &[(&str, String)]) -> Vec<S
 
 #[test]
 fn nothing_acknowledged_is_lost_at_any_power_cut() {
-    let Some(layer) = layer() else { return };
+    let layer = layer();
     let failures = crash_everywhere(layer, crash_points(), &[]);
     assert!(
         failures.is_empty(),
@@ -532,7 +530,7 @@ fn nothing_acknowledged_is_lost_at_any_power_cut() {
 
 #[test]
 fn a_device_that_keeps_a_random_part_loses_nothing_either() {
-    let Some(layer) = layer() else { return };
+    let layer = layer();
     let seed = [("KEEP_SEED", "77".to_owned())];
     let failures = crash_everywhere(layer, crash_points() / 4, &seed);
     assert!(
@@ -545,7 +543,7 @@ fn a_device_that_keeps_a_random_part_loses_nothing_either() {
 
 #[test]
 fn without_the_fdatasync_the_same_test_finds_losses() {
-    let Some(layer) = layer() else { return };
+    let layer = layer();
     let failures = crash_everywhere(layer, 12, &[("DEAF_SYNC", "1".to_owned())]);
     assert!(
         failures.len() >= 6,
@@ -634,7 +632,7 @@ impl Events {
 
 #[test]
 fn no_acknowledgement_without_syncs_that_began_after_the_write() {
-    let Some(layer) = layer() else { return };
+    let layer = layer();
     for deaf in [false, true] {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("data");
@@ -672,7 +670,7 @@ fn no_acknowledgement_without_syncs_that_began_after_the_write() {
 
 #[test]
 fn the_first_failed_sync_ends_the_process_and_the_next_start_has_everything() {
-    let Some(layer) = layer() else { return };
+    let layer = layer();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .unwrap();
@@ -706,7 +704,7 @@ fn the_first_failed_sync_ends_the_process_and_the_next_start_has_everything() {
 
 #[test]
 fn a_full_disk_stops_the_store_cleanly_and_loses_nothing() {
-    let Some(layer) = layer() else { return };
+    let layer = layer();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .unwrap();
@@ -730,10 +728,9 @@ fn a_full_disk_stops_the_store_cleanly_and_loses_nothing() {
 /// A server in a process of its own, started by the test below. Says how many writes there were
 /// before it served.
 #[test]
+#[ignore = "a child process that other tests start"]
 fn server_process() {
-    let Ok(config) = std::env::var("CRASH_SERVER_CONFIG") else {
-        return;
-    };
+    let config = std::env::var("CRASH_SERVER_CONFIG").unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -793,7 +790,12 @@ fn live_as_server(layer: &Path, setting: (&str, String)) -> Life {
     let undo = home.path().join("undo");
     std::fs::create_dir(&undo).unwrap();
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "crash::server_process", "--nocapture"])
+        .args([
+            "--ignored",
+            "--exact",
+            "crash::server_process",
+            "--nocapture",
+        ])
         .env("LD_PRELOAD", layer)
         .env("LOSE_DIR", home.path().join("data"))
         .env("UNDO_DIR", undo)
@@ -815,7 +817,7 @@ const WRITES_TRIED: usize = 25;
 
 #[test]
 fn a_node_on_a_full_disk_leaves_with_its_own_exit_code() {
-    let Some(layer) = layer() else { return };
+    let layer = layer();
     let events = tempfile::NamedTempFile::new().unwrap();
     let whole = live_as_server(layer, ("EVENTS", events.path().display().to_string()));
     assert_eq!(whole.status.code(), Some(0), "{}", whole.errors);

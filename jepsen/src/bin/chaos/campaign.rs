@@ -31,6 +31,9 @@ pub(crate) struct Campaign {
     #[arg(long, default_value = "all", value_parser = faults)]
     faults: Faults,
     /// Empty or new directory for the report, logs and data. Defaults to a new temporary directory.
+    ///
+    /// It gets `report.html`, `report.json`, every request in `requests.tsv`, and the other evidence in
+    /// `evidence.json`.
     #[arg(long)]
     out: Option<PathBuf>,
     /// Plant a bug, to see that the checker catches it.

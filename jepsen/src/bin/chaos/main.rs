@@ -40,6 +40,9 @@ enum Command {
     /// Inject overlapping faults of many kinds under load through nginx, and write an HTML report.
     Campaign(campaign::Campaign),
     /// Run a seed's fault plan: kill nodes and edges, cut links, and delay or drop packets.
+    ///
+    /// The run crosses a midnight. Service must return within 5 s of each repair. With `--refund`, no
+    /// unit may stay lost, and no quota may be exceeded by more than killed edges had not reported.
     Run {
         /// Minimum number of SIGKILLs in the plan.
         #[arg(long, default_value_t = 15)]
@@ -57,6 +60,8 @@ enum Command {
         kills: u64,
     },
     /// Repeatedly kill the leader, then an issuer, and measure how soon leases are granted again.
+    ///
+    /// Leases must resume within 1 s in the median, and 2 s at worst.
     Takeover {
         /// Number of times to kill each of the two.
         #[arg(long, default_value_t = 20)]
@@ -65,6 +70,8 @@ enum Command {
         common: Common,
     },
     /// Cut all links between edges and nodes for 3 s under load.
+    ///
+    /// No check of units that an edge holds may wait or fail.
     Cut {
         /// Number of times to cut the links.
         #[arg(long, default_value_t = 1)]
@@ -81,6 +88,8 @@ enum Command {
         common: Common,
     },
     /// Kill one of five nodes, let the leader reach only one follower, and wait for an election.
+    ///
+    /// The other three nodes must elect a leader within 5 s.
     PartialPartition {
         #[command(flatten)]
         common: Common,
@@ -91,6 +100,8 @@ enum Command {
         common: Common,
     },
     /// Use up quotas at both edges without injecting faults.
+    ///
+    /// 99.9% of a quota must be usable, and all of a quota below 1,000.
     Healthy {
         /// Duration of the load, in seconds.
         #[arg(long, default_value_t = 20)]
@@ -99,6 +110,8 @@ enum Command {
         common: Common,
     },
     /// Gracefully restart the nodes one at a time, and count failed requests.
+    ///
+    /// No check may fail, slow rates must keep their burst, and 92% of a contested rate must be used.
     Restart {
         /// Number of times to restart each node.
         #[arg(long, default_value_t = 2)]
@@ -107,6 +120,8 @@ enum Command {
         common: Common,
     },
     /// Upgrade the nodes one at a time from an older build, then raise the cluster version.
+    ///
+    /// No check may fail, and the raise must be refused while a node is old.
     Upgrade {
         /// Path of the older binary. Defaults to the `tollgate-version-1` next to this program.
         #[arg(long)]
@@ -115,6 +130,8 @@ enum Command {
         common: Common,
     },
     /// Kill all nodes, flood the edges with new callers, and check that their memory is bounded.
+    ///
+    /// Memory and journals may grow by at most 5% once they are full, and no unknown key may pass.
     Outage {
         /// Seconds to continue the outage after the edges' caller caches are full.
         #[arg(long, default_value_t = 600)]

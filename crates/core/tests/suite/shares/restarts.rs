@@ -254,6 +254,25 @@ fn a_graceful_restart_of_everything_keeps_used_and_unused_buckets() {
     }
 }
 
+/// When a whole cluster stops or starts, another node can own a slot for a moment. The ledger cannot know that
+/// this node granted nothing, so it must not accept the levels from the epoch before.
+#[test]
+fn saved_buckets_are_lost_if_their_slot_moves_twice_before_they_arrive() {
+    for (after_crash, admitted) in [("forfeit", 0), ("refund", 10)] {
+        let mut pair = Pair::new();
+        pair.create_customer(after_crash);
+        let saved = pair.start_node_without_buckets();
+        assert!(!saved.is_empty());
+        pair.run(100);
+        pair.restart_node_gracefully();
+        for command in saved {
+            pair.tell(command);
+        }
+        pair.start_edge();
+        assert_eq!(pair.admitted_of(12), admitted, "{after_crash}");
+    }
+}
+
 #[test]
 fn a_crash_of_the_issuer_costs_the_burst_unless_the_rate_refunds_it() {
     for (after_crash, admitted) in [("forfeit", 0), ("refund", 10)] {

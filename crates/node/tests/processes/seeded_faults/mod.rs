@@ -49,12 +49,11 @@ const FOLDER: &str = "SEEDED_FAULTS_FOLDER";
 /// Tells a child that its disks lie.
 const DISKS_LIE: &str = "SEEDED_FAULTS_DISKS_LIE";
 
-/// Does something only when [`play`] starts it.
+/// Plays the seed that [`play`] names.
 #[test]
+#[ignore = "a child process that other tests start"]
 fn child_process() {
-    let Some(folder) = std::env::var_os(FOLDER) else {
-        return;
-    };
+    let folder = std::env::var_os(FOLDER).unwrap();
     // In whichever task it happens.
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -72,10 +71,10 @@ fn child_process() {
     std::process::exit(0);
 }
 
-/// The layer under which random numbers are the seed's; `None` where it cannot be compiled.
-fn layer() -> Option<&'static Path> {
-    static LAYER: OnceLock<Option<PathBuf>> = OnceLock::new();
-    LAYER.get_or_init(|| shim::compile("repeatable")).as_deref()
+/// The shim that derives all random numbers from the seed.
+fn layer() -> &'static Path {
+    static LAYER: OnceLock<PathBuf> = OnceLock::new();
+    LAYER.get_or_init(|| shim::compile("repeatable"))
 }
 
 /// Plays a seed in a process of its own; its story, which is the error when it failed.
@@ -84,6 +83,7 @@ fn play(seed: u64, disks_lie: bool) -> Result<String, String> {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
         .args([
+            "--ignored",
             "--exact",
             "seeded_faults::child_process",
             "--nocapture",
@@ -91,10 +91,8 @@ fn play(seed: u64, disks_lie: bool) -> Result<String, String> {
         ])
         .env(SEED, seed.to_string())
         .env(FOLDER, folder.path())
+        .env("LD_PRELOAD", layer())
         .stdin(Stdio::null());
-    if let Some(layer) = layer() {
-        command.env("LD_PRELOAD", layer);
-    }
     if disks_lie {
         command.env(DISKS_LIE, "1");
     }
@@ -142,9 +140,7 @@ fn a_seed_that_once_failed_passes() {
 
 #[test]
 fn a_seed_gives_the_same_run_again() {
-    if layer().is_some() {
-        assert_eq!(must_pass(1), must_pass(1));
-    }
+    assert_eq!(must_pass(1), must_pass(1));
 }
 
 /// Without the disks' honesty the promises cannot hold: runs that notice nothing would prove
