@@ -38,14 +38,26 @@ fn start_with_limit(setup: &mut Setup, limit: &str) {
 }
 
 #[test]
-fn sigterm_fails_the_health_checks_first_and_lets_running_requests_finish() {
-    let mut setup = Setup::without_edge();
+fn listeners_behave_under_pressure_and_at_shutdown() {
+    Setup::share(&[
+        sigterm_fails_the_health_checks_first_and_lets_running_requests_finish,
+        a_request_that_never_ends_is_cut_off_after_the_drain_timeout,
+        clients_cannot_use_up_the_descriptors_of_an_edge,
+        a_port_in_use_is_named_with_its_setting,
+        an_idle_connection_is_closed_after_the_configured_time,
+    ]);
+}
+
+fn sigterm_fails_the_health_checks_first_and_lets_running_requests_finish(
+    setup: &mut Setup,
+    license: &str,
+) {
     setup.start_edge("drain_delay = \"5s\"\ndrain_timeout = \"2m\"", "");
     until("gRPC health", || {
-        (grpc_health(&setup) == ServingStatus::Serving).then_some(())
+        (grpc_health(setup) == ServingStatus::Serving).then_some(())
     });
-    let (_, key) = setup.key("large");
-    let stream = open_stream(&setup, &key);
+    let (_, key) = setup.key(license);
+    let stream = open_stream(setup, &key);
     let mut idle = Connection::open(setup.http);
     assert_eq!(idle.send("GET /livez", &[]).response().status, 200);
 
@@ -55,7 +67,7 @@ fn sigterm_fails_the_health_checks_first_and_lets_running_requests_finish() {
         get(&setup.http, "/readyz").filter(|(status, _)| *status == 503)
     });
     until("gRPC health", || {
-        (grpc_health(&setup) == ServingStatus::NotServing).then_some(())
+        (grpc_health(setup) == ServingStatus::NotServing).then_some(())
     });
     assert_eq!(
         request(setup.http, "GET /v1/auth", &[&bearer(&key)]).status,
@@ -68,27 +80,23 @@ fn sigterm_fails_the_health_checks_first_and_lets_running_requests_finish() {
     });
     finish_stream(stream);
     edge.must_end_cleanly();
-    assert_eq!(setup.billed("large"), 2);
+    assert_eq!(setup.billed(license), 2);
 }
 
-#[test]
-fn a_request_that_never_ends_is_cut_off_after_the_drain_timeout() {
-    let mut setup = Setup::without_edge();
+fn a_request_that_never_ends_is_cut_off_after_the_drain_timeout(setup: &mut Setup, license: &str) {
     setup.start_edge("drain_timeout = \"200ms\"", "");
-    let mut stream = open_stream(&setup, &setup.key("large").1);
+    let mut stream = open_stream(setup, &setup.key(license).1);
     setup.edge.take().unwrap().stop();
     assert!(stream.is_closed());
-    assert_eq!(setup.billed("large"), 1);
+    assert_eq!(setup.billed(license), 1);
 }
 
-#[test]
-fn clients_cannot_use_up_the_descriptors_of_an_edge() {
+fn clients_cannot_use_up_the_descriptors_of_an_edge(setup: &mut Setup, license: &str) {
     tollgate_gateway::raise_open_file_limit();
-    let mut setup = Setup::without_edge();
-    let authorization = bearer(&setup.key("large").1);
+    let authorization = bearer(&setup.key(license).1);
 
     // A low soft limit is raised, so all connections are served at once.
-    start_with_limit(&mut setup, "-S -n 64");
+    start_with_limit(setup, "-S -n 64");
     let mut held: Vec<_> = (0..100).map(|_| Connection::open(setup.http)).collect();
     for connection in &mut held {
         assert_eq!(
@@ -102,7 +110,7 @@ fn clients_cannot_use_up_the_descriptors_of_an_edge() {
     setup.edge.take().unwrap().stop();
 
     // Under a low hard limit, the surplus waits in the backlog and the other listeners still answer.
-    start_with_limit(&mut setup, "-n 256");
+    start_with_limit(setup, "-n 256");
     let mut flood: Vec<_> = (0..400).map(|_| Connection::open(setup.proxy)).collect();
     for connection in &mut flood {
         connection.send("GET /", &[&authorization]);
@@ -121,12 +129,10 @@ fn clients_cannot_use_up_the_descriptors_of_an_edge() {
         edge.said()
     );
     edge.stop();
-    assert_eq!(setup.billed("large"), 100 + 400 + 1);
+    assert_eq!(setup.billed(license), 100 + 400 + 1);
 }
 
-#[test]
-fn a_port_in_use_is_named_with_its_setting() {
-    let setup = Setup::without_edge();
+fn a_port_in_use_is_named_with_its_setting(setup: &mut Setup, _: &str) {
     setup.configure_edge("", "");
     for (address, setting) in [(setup.grpc, "grpc.listen"), (setup.proxy, "proxy.listen")] {
         let _taken = TcpListener::bind(address).unwrap();
@@ -135,9 +141,7 @@ fn a_port_in_use_is_named_with_its_setting() {
     }
 }
 
-#[test]
-fn an_idle_connection_is_closed_after_the_configured_time() {
-    let mut setup = Setup::without_edge();
+fn an_idle_connection_is_closed_after_the_configured_time(setup: &mut Setup, _: &str) {
     setup.start_edge("idle_timeout = \"1s\"", "");
     let mut idle = Connection::open(setup.http);
     assert_eq!(idle.send("GET /livez", &[]).response().status, 200);

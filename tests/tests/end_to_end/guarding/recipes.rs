@@ -37,7 +37,7 @@ impl Gateway {
     /// the addresses.
     pub(super) fn start(program: &Path, setup: &Setup, edits: &[(&str, &str)]) -> Self {
         let dir = setup.dir().join("gateway");
-        fs::create_dir(&dir).unwrap();
+        fs::create_dir_all(&dir).unwrap();
         for file in
             fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster/gateways")).unwrap()
         {

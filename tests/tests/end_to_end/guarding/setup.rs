@@ -1,4 +1,4 @@
-//! A cluster, an edge and an upstream for one test.
+//! A cluster, an edge and an upstream for one test, or for several cases that share them.
 
 use super::upstream::Upstream;
 use crate::process::{Exit, PROGRAM, Process, get, run, until};
@@ -86,7 +86,30 @@ impl Setup {
         setup
     }
 
+    /// Runs cases that inject no fault into the cluster, one after the other on the same one. Each case gets
+    /// a customer of its own, whose license on a large plan is its second argument, and starts its own edge.
+    pub(super) fn share(cases: &[fn(&mut Self, &str)]) {
+        let license = |number| format!("case-{number}");
+        let entry = |id: String| {
+            format!(
+                "[[customer]]\nid = \"{id}\"\n[[license]]\nid = \"{id}\"\ncustomer = \"{id}\"\nplan = \"large-plan\"\n"
+            )
+        };
+        let licenses: String = (0..cases.len()).map(license).map(entry).collect();
+        let mut setup = Self::with_catalog(&(Self::usual_catalog() + &licenses));
+        for (number, case) in cases.iter().enumerate() {
+            case(&mut setup, &license(number));
+            if let Some(edge) = setup.edge.take() {
+                edge.stop();
+            }
+        }
+    }
+
     pub(super) fn without_edge() -> Self {
+        Self::with_catalog(&Self::usual_catalog())
+    }
+
+    fn usual_catalog() -> String {
         let entry = |(id, limit): (&str, &str)| {
             let status = if id == "suspended" { id } else { "active" };
             format!(
@@ -95,7 +118,7 @@ impl Setup {
                  [[license]]\nid = \"{id}\"\ncustomer = \"{id}-inc\"\nplan = \"{id}-plan\"\nstatus = \"{status}\"\n"
             )
         };
-        Self::with_catalog(&PLANS.map(entry).concat())
+        PLANS.map(entry).concat()
     }
 
     /// A cluster with this catalog, and no edge but the one inside `dev`.

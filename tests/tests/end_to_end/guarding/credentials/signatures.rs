@@ -241,50 +241,29 @@ fn is_refused(response: &Response, words: &str) {
     assert!(detail.contains(words), "{problem}");
 }
 
-/// Starts a gateway with these edits to its recipe, and checks what must hold for every adapter.
-fn behind(name: &str, edits: &[(&str, &str)]) -> Option<(World, Gateway)> {
-    let program = program(name)?;
-    if tools::is_missing("signer") {
-        return None;
+#[test]
+fn every_gateway_passes_signed_requests_on() {
+    if tools::is_missing("gateways") || tools::is_missing("signer") {
+        return;
     }
     let mut world = World::start();
-    let gateway = Gateway::start(&program, &world.setup, edits);
-    world.behaves(name, world.setup.front);
-    Some((world, gateway))
-}
-
-#[test]
-fn nginx() {
+    let front = world.setup.front;
     let redirecting = "location = /old { auth_request /_tollgate; try_files /missing /new; }\n\
                        location / {";
-    if let Some((mut world, _gateway)) = behind("nginx", &[("location / {", redirecting)]) {
-        // nginx asks twice about this request, which is not a replay.
-        let front = world.setup.front;
-        let (request, response) = world.call(front, &[&json!({"url": "http://api.example/old"})]);
-        is_served(&response, "acme");
-        // This location has no `error_page`, so nginx answers with its own body.
-        assert_eq!(resend(&request, front).status, 401);
+    for name in ["nginx", "envoy", "caddy", "traefik", "haproxy"] {
+        eprintln!("behind {name}");
+        let edits = [("location / {", redirecting)];
+        let _gateway = Gateway::start(&program(name).unwrap(), &world.setup, &edits);
+        world.behaves(name, front);
+        if name == "nginx" {
+            // nginx asks twice about this request, which is not a replay.
+            let (request, response) =
+                world.call(front, &[&json!({"url": "http://api.example/old"})]);
+            is_served(&response, "acme");
+            // This location has no `error_page`, so nginx answers with its own body.
+            assert_eq!(resend(&request, front).status, 401);
+        }
     }
-}
-
-#[test]
-fn envoy() {
-    behind("envoy", &[]);
-}
-
-#[test]
-fn caddy() {
-    behind("caddy", &[]);
-}
-
-#[test]
-fn traefik() {
-    behind("traefik", &[]);
-}
-
-#[test]
-fn haproxy() {
-    behind("haproxy", &[]);
 }
 
 #[test]
@@ -350,14 +329,11 @@ fn the_proxy() {
     assert_eq!(refusal.problem(401)["reason"], "credential_revoked");
     let log = world.setup.edge.as_ref().unwrap().said();
     assert!(!log.contains(shared["secret"].as_str().unwrap()));
+
+    an_upstream_never_gets_the_whole_of_a_wrong_body(&mut world);
 }
 
-#[test]
-fn an_upstream_never_gets_the_whole_of_a_wrong_body() {
-    if tools::is_missing("signer") {
-        return;
-    }
-    let mut world = World::start();
+fn an_upstream_never_gets_the_whole_of_a_wrong_body(world: &mut World) {
     let (arrivals, arrived) = mpsc::channel();
     let router = Router::new().fallback(async move |mut body: Body| {
         let mut bytes = 0;
@@ -381,11 +357,16 @@ fn an_upstream_never_gets_the_whole_of_a_wrong_body() {
 }
 
 #[test]
-fn the_layer() {
+fn the_layer_and_the_http_api() {
     if tools::is_missing("signer") {
         return;
     }
     let mut world = World::start();
+    the_layer(&mut world);
+    the_http_api(&mut world);
+}
+
+fn the_layer(world: &mut World) {
     let (runtime, router) = (&world.setup.upstream.runtime, &world.setup.upstream.router);
     let config = EdgeConfig::parse(&world.setup.edge_settings()).unwrap();
     let edge = runtime.block_on(Edge::connect(config)).unwrap();
@@ -402,12 +383,7 @@ fn the_layer() {
     is_refused(&world.call(behind_tls, &[]).1, "for the host");
 }
 
-#[test]
-fn the_http_api() {
-    if tools::is_missing("signer") {
-        return;
-    }
-    let mut world = World::start();
+fn the_http_api(world: &mut World) {
     let api = world.setup.http;
     let ask = |endpoint: &str, body: &Value| {
         let (_, answer) = post(&api, &format!("/v1/{endpoint}"), &body.to_string()).unwrap();
