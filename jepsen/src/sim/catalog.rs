@@ -22,7 +22,7 @@ use tollgate_core::message::PrincipalLimit;
 use tollgate_core::protocol::item::TaggedItem;
 use tollgate_core::rate::Rate;
 use tollgate_core::terms::{AfterCrash, LimitTerms, Meter, PlanTerms};
-use tollgate_core::version::CLUSTER_VERSION_3;
+use tollgate_core::version::CLUSTER_VERSION;
 
 /// The meter of every limit, except for quotas in runs with the licensing model.
 pub(super) const METER: &str = "requests";
@@ -167,7 +167,7 @@ fn command(change: u64, items: Vec<Item>) -> Command {
 
 /// Allows the licensing model and dated reports.
 pub(super) fn raise_version(change: u64) -> Command {
-    let to = CLUSTER_VERSION_3;
+    let to = CLUSTER_VERSION;
     admin(change, Change::RaiseClusterVersion { to })
 }
 

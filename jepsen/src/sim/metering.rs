@@ -72,7 +72,7 @@ impl World {
     fn collect_use(&mut self, number: usize) {
         let edge = &mut self.edges[number];
         let mono = edge.mono(self.now);
-        // Runs with the licensing model are at cluster version 3, and the others at version 1.
+        // Runs with the licensing model are at the newest cluster version, and the others at version 1.
         let happened = edge
             .usage_date(self.now)
             .filter(|_| self.scenario.licensing);

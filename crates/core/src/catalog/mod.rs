@@ -126,7 +126,7 @@ impl Catalog {
             credentials: Credentials::new(),
             labels: Table::new(records::KIND_LABELS),
             staging: Staging::new(records::KIND_STAGED),
-            replies: Replies::new(records::KIND_REPLY),
+            replies: Replies::new(),
             index: Index::default(),
             changes: ChangeLog::default(),
             credited: overage::CreditedMeters::default(),
@@ -370,6 +370,11 @@ impl Catalog {
     #[must_use]
     pub fn customer(&self, id: &str) -> Option<&Customer> {
         self.customers.get(id)
+    }
+
+    /// True if a customer has any license, whatever its status.
+    pub(crate) fn has_licenses(&self, customer: &Name) -> bool {
+        self.index.plans_of(customer.as_str()).next().is_some()
     }
 
     /// A license.

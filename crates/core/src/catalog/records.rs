@@ -8,7 +8,7 @@ use super::{LicenseRecord, RoutesMeta};
 use crate::base::ids::Revision;
 use crate::base::table::KIND_CATALOG;
 use crate::base::tagged::Tagged;
-use crate::catalog::idempotency::Remembered;
+use crate::catalog::idempotency::{Holder, Remembered};
 use crate::catalog::staging::{Part, PartKey};
 use crate::model::account::Name;
 use crate::model::catalog::{Customer, Key, License, Plan};
@@ -36,6 +36,7 @@ pub(super) const KIND_ROUTES_META: u8 = KIND_CATALOG + 12;
 pub(super) const KIND_IDENTITY_PROVIDER: u8 = KIND_CATALOG + 13;
 pub(super) const KIND_KEY_DETAILS: u8 = KIND_CATALOG + 14;
 pub(super) const KIND_LABELS: u8 = 130;
+pub(super) const KIND_REPLY_HOLDER: u8 = 131;
 
 /// What the catalog knows of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -79,6 +80,8 @@ pub enum CatalogKey {
     KeyDetails(Name),
     /// The name and metadata of a customer or key.
     Labels(LabelOwner),
+    /// The holder of the remembered answer with this number.
+    ReplyHolder(u64),
 }
 
 /// A record of the catalog.
@@ -116,6 +119,8 @@ pub enum CatalogRecord {
     KeyDetails(Tagged<KeyDetails>),
     /// See [`CatalogKey::Labels`].
     Labels(Tagged<Labels>),
+    /// See [`CatalogKey::ReplyHolder`].
+    ReplyHolder(Tagged<Holder>),
 }
 
 impl Catalog {
@@ -128,7 +133,8 @@ impl Catalog {
             self.licenses.digest(),
             self.keys.digest(),
             self.staging.digest(),
-            self.replies.digest(),
+            self.replies.records.digest(),
+            self.replies.holders.digest(),
             self.licensing.digest(),
             self.credentials.digest(),
             self.labels.digest(),
@@ -171,7 +177,10 @@ impl Catalog {
                 .into_iter()
                 .map(CatalogKey::Staged),
         );
-        keys.extend(self.replies.take_dirty().into_iter().map(CatalogKey::Reply));
+        let replies = self.replies.records.take_dirty().into_iter();
+        keys.extend(replies.map(CatalogKey::Reply));
+        let holders = self.replies.holders.take_dirty().into_iter();
+        keys.extend(holders.map(CatalogKey::ReplyHolder));
         self.licensing.take_dirty(&mut keys);
         self.credentials.take_dirty(&mut keys);
         keys.extend(self.labels.take_dirty().into_iter().map(CatalogKey::Labels));
@@ -193,11 +202,14 @@ impl Catalog {
             CatalogKey::License(id) => self.licenses.get(id).cloned().map(CatalogRecord::License),
             CatalogKey::Key(id) => self.keys.get(id).cloned().map(CatalogRecord::Key),
             CatalogKey::Staged(key) => self.staging.part(key).cloned().map(CatalogRecord::Staged),
-            CatalogKey::Reply(number) => self
-                .replies
-                .numbered(*number)
-                .cloned()
-                .map(CatalogRecord::Reply),
+            CatalogKey::Reply(number) => {
+                let found = self.replies.records.get(number);
+                found.cloned().map(CatalogRecord::Reply)
+            }
+            CatalogKey::ReplyHolder(number) => {
+                let found = self.replies.holders.get(number);
+                found.cloned().map(CatalogRecord::ReplyHolder)
+            }
             CatalogKey::PlanTerms(id, version) => {
                 let terms = self.licensing.plans.get(&(id.clone(), *version));
                 terms.cloned().map(CatalogRecord::PlanTerms)
@@ -272,6 +284,11 @@ impl Catalog {
             .chain(self.licensing.records())
             .chain(self.credentials.records())
             .chain(super::licensing::listed(&self.labels, K::Labels, R::Labels))
+            .chain(super::licensing::listed(
+                &self.replies.holders,
+                K::ReplyHolder,
+                R::ReplyHolder,
+            ))
     }
 
     /// Takes one record in, in whatever order they come; `false` when it does not fit its key.
@@ -296,6 +313,9 @@ impl Catalog {
             (CatalogKey::Staged(key), CatalogRecord::Staged(part)) => self.staging.put(key, part),
             (CatalogKey::Reply(number), CatalogRecord::Reply(reply)) => {
                 self.replies.put(number, reply);
+            }
+            (CatalogKey::ReplyHolder(number), CatalogRecord::ReplyHolder(holder)) => {
+                self.replies.set_holder(number, holder.0);
             }
             (CatalogKey::PlanTerms(id, version), CatalogRecord::PlanTerms(terms)) => {
                 self.put_plan_terms(id, version, terms.0);

@@ -14,6 +14,7 @@ use crate::base::ids::Units;
 use crate::base::table::Table;
 use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::{HOUR_MS, LedgerTime};
+use crate::catalog::idempotency::Holder;
 use crate::model::account::{AccountId, Name};
 use crate::planted::planted;
 use serde::{Deserialize, Serialize};
@@ -184,6 +185,7 @@ impl Ledger {
             }
         }
         (self.catalog).forget_credit(&credit.customer, &credit.license, &credit.meter);
+        self.catalog.replies.forget_all_of(&Holder::Credit(id));
     }
 
     /// Returns true if a customer may have another credit. At the customer's bound, this removes

@@ -238,6 +238,44 @@ impl Ledger {
     /// Makes the seats agree with the plans and licenses that these items have just written. Edges
     /// learn of it through the revision of that change.
     pub(super) fn fit_seats_to(&mut self, items: &[Item]) {
+        for license in &self.licenses_to_fit(items) {
+            let terms = self.catalog.seats_of(license.as_str());
+            for (id, seat) in self.seat_changes(license, terms) {
+                match seat {
+                    Some(seat) => self.seats.put(id, seat),
+                    None => self.seats.remove(&id),
+                }
+            }
+        }
+    }
+
+    /// True if [`Self::fit_seats_to`] would change a seat once these items are written.
+    pub(super) fn would_change_seats(&self, items: &[Item]) -> bool {
+        let (mut plans, mut licenses) = (BTreeMap::new(), BTreeMap::new());
+        for item in items {
+            match item.view() {
+                ItemView::Plan(it) => _ = plans.insert(it.id, it.terms.seats),
+                ItemView::License(it) => _ = licenses.insert(it.id, (it.plan, it.version)),
+                _ => {}
+            }
+        }
+        let future_terms = |id: &Name| {
+            let known = self.catalog.license(id.as_str());
+            let known = known.map(|it| (&it.plan, it.version));
+            let (plan, version) = licenses.get(id).copied().or(known)?;
+            let stored = self.catalog.plan_of(plan, version);
+            match plans.get(plan) {
+                // The license follows the newest version, or is pinned to the one that is stated.
+                Some(stated) if version.is_none() || stored.is_none() => *stated,
+                _ => self.catalog.plan_terms(stored?).seats,
+            }
+        };
+        let changes = |id: &Name| !self.seat_changes(id, future_terms(id)).is_empty();
+        self.licenses_to_fit(items).iter().any(changes)
+    }
+
+    /// The licenses that the items state, and those with taken seats whose plan they state.
+    fn licenses_to_fit(&self, items: &[Item]) -> BTreeSet<Name> {
         let (mut plans, mut licenses) = (BTreeSet::new(), BTreeSet::new());
         for item in items {
             match item.view() {
@@ -252,31 +290,36 @@ impl Ledger {
             let changed = seated.filter(|license| plans.contains(&license.plan));
             licenses.extend(changed.map(|license| license.id.clone()));
         }
-        for license in &licenses {
-            // Under a plan without seats the records stay, so that a return to seats finds them.
-            if let Some(terms) = self.catalog.seats_of(license.as_str()) {
-                self.fit_seats_of(license, Environment::Live, terms);
-                self.fit_seats_of(license, Environment::Test, terms);
-            }
-        }
+        licenses
     }
 
-    /// Removes the seats beyond the count, and makes the others float as the plan says.
-    fn fit_seats_of(&mut self, license: &Name, environment: Environment, terms: Seats) {
-        let seats = self.seats(Some(license), None);
-        let seats = seats.filter(|(id, _)| id.environment == environment);
-        let mut seats: Vec<_> = seats.map(|(id, seat)| (id.clone(), seat)).collect();
-        // Assigned seats are kept first, and then the oldest. The sort is stable.
-        seats.sort_by_key(|(_, seat)| (!seat.assigned, seat.since));
+    /// What makes the seats of a license fit some terms: those beyond the count are removed, and the
+    /// others float as the terms say.
+    fn seat_changes(&self, license: &Name, terms: Option<Seats>) -> Vec<(SeatId, Option<Seat>)> {
+        let mut changes = Vec::new();
+        // Under a plan without seats the records stay, so that a return to seats finds them.
+        let Some(terms) = terms else {
+            return changes;
+        };
         let latest = expiry(terms, self.time());
-        for (rank, (id, seat)) in (0_u64..).zip(seats) {
-            let floating = latest.filter(|_| !seat.assigned);
-            let expires = floating.map(|latest| seat.expires.map_or(latest, |at| at.min(latest)));
-            if rank >= u64::from(terms.count) {
-                self.seats.remove(&id);
-            } else if expires != seat.expires {
-                self.seats.put(id, Seat { expires, ..seat });
+        for environment in [Environment::Live, Environment::Test] {
+            let seats = self.seats(Some(license), None);
+            let mut seats: Vec<_> = seats
+                .filter(|(id, _)| id.environment == environment)
+                .collect();
+            // Assigned seats are kept first, and then the oldest. The sort is stable.
+            seats.sort_by_key(|(_, seat)| (!seat.assigned, seat.since));
+            for (rank, (id, seat)) in (0_u64..).zip(seats) {
+                let floating = latest.filter(|_| !seat.assigned);
+                let expires =
+                    floating.map(|latest| seat.expires.map_or(latest, |at| at.min(latest)));
+                if rank >= u64::from(terms.count) {
+                    changes.push((id.clone(), None));
+                } else if expires != seat.expires {
+                    changes.push((id.clone(), Some(Seat { expires, ..seat })));
+                }
             }
         }
+        changes
     }
 }

@@ -1,7 +1,9 @@
 //! The changes that decide who may administer the cluster: tokens and approvals. They need cluster
-//! version 3.
+//! version 3, and the record of a backup needs version 4.
 
+use crate::base::ids::NodeId;
 use crate::base::tagged::Tagged;
+use crate::base::time::LedgerTime;
 use crate::model::account::Name;
 use crate::protocol::admin::{AdminReply, Change};
 use serde::{Deserialize, Serialize};
@@ -162,6 +164,15 @@ pub enum AccessChange {
         request: u64,
         /// The role of the caller.
         caller_role: AdminRole,
+    },
+    /// Records in the audit log that the command's principal has begun a backup.
+    NoteBackup {
+        /// The backup's id.
+        id: Name,
+        /// The node that writes it.
+        node: NodeId,
+        /// When it was begun, by that node's clock. Without a majority, the entry is made later.
+        began: LedgerTime,
     },
 }
 

@@ -26,7 +26,9 @@ use crate::protocol::delivery::DestinationChange;
 use crate::protocol::item::{RestrictedKey, TaggedItem, is_status_of_version_1};
 use crate::protocol::resources::Guard;
 use crate::protocol::seats::SeatId;
-use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_FIRST};
+use crate::protocol::version::{
+    CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_4, CLUSTER_VERSION_FIRST,
+};
 use serde::{Deserialize, Serialize};
 use std::hash::Hash;
 use std::sync::Arc;
@@ -188,6 +190,9 @@ impl Change {
     pub fn cluster_version_needed(&self) -> (u32, String) {
         let items = match self {
             Self::Apply { items } | Self::Stage { items, .. } => &items[..],
+            Self::Access(change) if matches!(change.0, AccessChange::NoteBackup { .. }) => {
+                return (CLUSTER_VERSION_4, "backup".to_owned());
+            }
             Self::Access(_) => return (CLUSTER_VERSION_3, "tokens and approvals".to_owned()),
             Self::Billing(_) => return (CLUSTER_VERSION_3, "billing".to_owned()),
             Self::Destination(change) => return (CLUSTER_VERSION_3, change.id.kind.to_string()),
@@ -425,6 +430,31 @@ pub enum AdminReply {
     },
     /// A reply that concerns tokens or approvals. Any change can get one.
     Access(Tagged<AccessReply>),
+}
+
+impl AdminReply {
+    /// True if the command did not get what it asked for, and does not wait for approval either.
+    pub(crate) fn is_refusal(&self) -> bool {
+        match self {
+            Self::Conflict { .. }
+            | Self::Invalid(_)
+            | Self::NotFound(_)
+            | Self::IdempotencyMismatch
+            | Self::Malformed(_)
+            | Self::Held { .. } => true,
+            Self::Access(reply) => match reply.0 {
+                AccessReply::Forbidden(_) | AccessReply::Undecidable(_) => true,
+                AccessReply::TokenCreated(_) | AccessReply::Pending { .. } => false,
+            },
+            Self::Done { .. }
+            | Self::KeyCreated { .. }
+            | Self::WrittenOff { .. }
+            | Self::Staged { .. }
+            | Self::Unchanged { .. }
+            | Self::KeyRotated { .. }
+            | Self::CreditAdded { .. } => false,
+        }
+    }
 }
 
 impl AdminCommand {

@@ -11,9 +11,13 @@ pub const CLUSTER_VERSION_2: u32 = 2;
 /// The cluster version that has statements, deliveries, tokens and approvals.
 pub const CLUSTER_VERSION_3: u32 = 3;
 
+/// The cluster version of release 0.3.0. Approval follows the effects of a change, idempotency keys
+/// are kept for each person, and backups are audited.
+pub const CLUSTER_VERSION_4: u32 = 4;
+
 /// The newest cluster version that this build supports. A cluster version says which commands the
 /// log may contain and what they mean.
-pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_3;
+pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_4;
 
 /// The oldest edge protocol that a node of this build serves.
 pub const EDGE_PROTOCOL_FIRST: u16 = 1;

@@ -20,13 +20,13 @@ use tollgate_core::protocol::delivery::{
 };
 use tollgate_core::tagged::Tagged;
 use tollgate_core::time::LedgerTime;
-use tollgate_core::version::CLUSTER_VERSION_3;
+use tollgate_core::version::CLUSTER_VERSION;
 
 use serde_json::{Value, json};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-fn name(text: &str) -> Name {
+pub(crate) fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
@@ -42,11 +42,11 @@ fn items(file: Value) -> Vec<Item> {
     file.validate().unwrap().into_items(|_| mac(0))
 }
 
-fn apply(file: Value) -> Change {
+pub(crate) fn apply(file: Value) -> Change {
     Change::Apply { items: items(file) }
 }
 
-fn plan(id: &str, quota: u64) -> Value {
+pub(crate) fn plan(id: &str, quota: u64) -> Value {
     let limit = json!({
         "name": "calls", "meter": "requests", "per": "customer", "quota": quota, "window": "month",
     });
@@ -57,7 +57,7 @@ fn license_on(plan: &str) -> Value {
     json!({ "id": "acme-1", "customer": "acme", "plan": plan })
 }
 
-fn new_key(id: &str) -> Change {
+pub(crate) fn new_key(id: &str) -> Change {
     Change::CreateKey {
         license: name("acme-1"),
         environment: Environment::Live,
@@ -67,7 +67,7 @@ fn new_key(id: &str) -> Change {
     }
 }
 
-fn pending(reply: AdminReply) -> u64 {
+pub(crate) fn pending(reply: AdminReply) -> u64 {
     match reply {
         AdminReply::Access(Tagged(AccessReply::Pending { request, .. })) => request,
         other => panic!("expected a pending change, found {other:?}"),
@@ -75,28 +75,32 @@ fn pending(reply: AdminReply) -> u64 {
 }
 
 #[track_caller]
-fn assert_done(reply: &AdminReply) {
+pub(crate) fn assert_done(reply: &AdminReply) {
     assert!(matches!(reply, AdminReply::Done { .. }), "{reply:?}");
 }
 
 #[track_caller]
-fn assert_says(reply: &AdminReply, words: &str) {
+pub(crate) fn assert_says(reply: &AdminReply, words: &str) {
     assert!(format!("{reply:?}").contains(words), "{reply:?}");
 }
 
 /// A ledger with two plans and one license. A minute passes before each command.
-struct World {
-    ledger: Ledger,
-    now: u64,
+#[derive(Clone)]
+pub(crate) struct World {
+    pub(crate) ledger: Ledger,
+    pub(crate) now: u64,
 }
 
 impl World {
-    fn new(policy: &[Kind]) -> Self {
+    pub(crate) fn new(policy: &[Kind]) -> Self {
+        Self::at_version(CLUSTER_VERSION, policy)
+    }
+
+    pub(crate) fn at_version(to: u32, policy: &[Kind]) -> Self {
         let mut world = Self {
             ledger: Ledger::new(Incarnation(1)),
             now: 1_800_000_000_000,
         };
-        let to = CLUSTER_VERSION_3;
         world.send("ann", Change::RaiseClusterVersion { to });
         let file = json!({
             "plan": [plan("free", 10), plan("pro", 1000)],
@@ -109,10 +113,19 @@ impl World {
         world
     }
 
-    fn send(&mut self, principal: &str, change: impl Into<Change>) -> AdminReply {
+    pub(crate) fn send(&mut self, principal: &str, change: impl Into<Change>) -> AdminReply {
+        self.send_with_key(principal, None, change)
+    }
+
+    pub(crate) fn send_with_key(
+        &mut self,
+        principal: &str,
+        key: Option<&str>,
+        change: impl Into<Change>,
+    ) -> AdminReply {
         let command = AdminCommand {
             principal: name(principal),
-            idempotency_key: None,
+            idempotency_key: key.map(name),
             base_revision: None,
             reason: "a test".into(),
             change: change.into(),
@@ -134,7 +147,7 @@ impl World {
         self.send(principal, change)
     }
 
-    fn approve(&mut self, principal: &str, request: u64) -> AdminReply {
+    pub(crate) fn approve(&mut self, principal: &str, request: u64) -> AdminReply {
         self.approve_as(principal, AdminRole::Admin, request)
     }
 
@@ -147,7 +160,12 @@ impl World {
     }
 
     /// Creates the token whose principal is `token:t:ID`, for 30 days.
-    fn token(&mut self, creator: (&str, AdminRole), id: &str, role: AdminRole) -> AdminReply {
+    pub(crate) fn token(
+        &mut self,
+        creator: (&str, AdminRole),
+        id: &str,
+        role: AdminRole,
+    ) -> AdminReply {
         let new = NewToken {
             id: name(id),
             name: name("t"),
@@ -175,7 +193,7 @@ impl World {
     }
 
     /// Continues with a ledger that was rebuilt from its records, as after a restart.
-    fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         let restored = Ledger::restore(self.ledger.records()).unwrap();
         assert_eq!(restored.digest(), self.ledger.digest());
         self.ledger = restored;

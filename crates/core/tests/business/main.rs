@@ -7,8 +7,10 @@
 )]
 
 mod access;
+mod approval_effects;
 mod dated_reports;
 mod delivery;
+mod idempotency;
 mod memory;
 mod resources;
 mod restore;

@@ -115,8 +115,8 @@ pub(super) async fn step(
         return Ok((Extension(revision), Json(step)));
     }
     let mut commands = commands(&about, items)?;
-    // The ledger remembers only its last replies. Thousands of steps with generated keys would push
-    // out the replies that make other clients' retries safe.
+    // The ledger remembers only the last replies of each person. Thousands of steps with generated
+    // keys would push out those that make this person's other retries safe.
     if let [only] = commands.as_mut_slice()
         && !headers.contains_key("idempotency-key")
     {
@@ -254,6 +254,8 @@ async fn dry_run(
         };
         let warnings = state.ledger.read().catalog().warnings(&all);
         let policy = state.ledger.read().approval_policy();
+        let has_protected_effects = !policy.is_empty()
+            && !policy.is_disjoint(&state.ledger.read().effects_beyond_diff(&all));
         let sender = about.command(Change::Apply { items: Vec::new() });
         let judging = move || {
             let (revision, [customers, licenses, keys]) = (trial.revision(), trial.room());
@@ -278,7 +280,7 @@ async fn dry_run(
                     diff: Some(audit.iter().map(|it| difference(it, is_brief)).collect()),
                     warnings,
                 },
-                needs_approval: audit.iter().any(is_protected),
+                needs_approval: has_protected_effects || audit.iter().any(is_protected),
                 room: Some(CatalogRoom {
                     customers,
                     licenses,

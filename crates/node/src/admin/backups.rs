@@ -5,7 +5,8 @@
 //! slow client costs the node only that disk space.
 
 use super::AdminState;
-use super::changes::catch_up;
+use super::backup_audit;
+use super::changes::{catch_up, name};
 use super::problem::{self, Problem};
 use super::roles::{self, Caller};
 use super::routes::{Routes, only};
@@ -98,6 +99,7 @@ async fn begin(
     let confirmed = catch_up(&*state.consensus).await.is_ok();
     let random = getrandom::u64().map_err(|error| problem::internal(error.to_string()))?;
     let id = format!("{random:016x}");
+    let entry = backup_audit::entry(&state, &caller, name("id", &id)?);
     let backup = Arc::new(Backup {
         confirmed,
         ..Backup::default()
@@ -114,7 +116,7 @@ async fn begin(
     }
     tracing::info!(caller = %caller.name(), id, confirmed, "writing a backup");
     let (store, written) = (state.store.clone(), backup.clone());
-    let writing = tokio::task::spawn_blocking(move || {
+    let write = move || {
         let progress = |bytes| _ = written.bytes.fetch_add(bytes, Ordering::Relaxed);
         let result = store.write_backup(confirmed, &progress);
         let result = result.inspect_err(|error| tracing::error!(%error, "a backup failed"));
@@ -123,10 +125,11 @@ async fn begin(
                 .result
                 .set(result.map_err(|error| error.to_string())),
         );
-    });
+    };
     let (backups, key) = (Arc::downgrade(&state.backups), id.clone());
     tokio::spawn(async move {
-        drop(writing.await);
+        backup_audit::record(state, entry, confirmed).await;
+        drop(tokio::task::spawn_blocking(write).await);
         discard_when_idle(&backups, &key).await;
     });
     Ok((StatusCode::CREATED, Json(backup.describe(id))))

@@ -13,6 +13,7 @@ mod access;
 mod accounts;
 mod apply;
 mod audit_log;
+mod backup_audit;
 mod backups;
 mod billing;
 mod changes;

@@ -6,7 +6,6 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use std::time::Duration;
 use tollgate_core::account::AccountId;
-use tollgate_core::admin::REPLIES_MAX;
 use tollgate_core::catalog;
 use tollgate_core::ids::{NodeId, Revision, Units};
 use tollgate_core::issuer::Holdings;
@@ -98,10 +97,8 @@ pub(super) fn conflict(expected: Revision, current: Revision) -> Problem {
 
 /// The idempotency key was already used for a different request.
 pub(super) fn idempotency() -> Problem {
-    let detail = format!(
-        "this Idempotency-Key was used for another of the cluster's last {REPLIES_MAX} requests: \
-         use a new key for each new change"
-    );
+    let detail =
+        "this Idempotency-Key was used for a different request: use a new key for each new change";
     let title = "The idempotency key is already in use";
     Problem::new(
         StatusCode::CONFLICT,

@@ -1,6 +1,7 @@
 //! Decides what a receiver's answer means.
 
 use super::client::{Answer, SendError};
+use super::redact::without_secrets;
 use hyper::StatusCode;
 use serde_json::Value;
 use std::time::Duration;
@@ -41,11 +42,12 @@ impl Failure {
     }
 }
 
-/// Judges the result of a request that carried `items` items and was authorized with `secret`.
+/// Judges the result of a request that carried `items` items. No error repeats any of the
+/// destination's `secrets`.
 pub(super) fn judge(
     format: Format,
     items: usize,
-    secret: Option<&str>,
+    secrets: &[String],
     result: Result<Answer, SendError>,
 ) -> Verdict {
     let answer = match result {
@@ -60,15 +62,14 @@ pub(super) fn judge(
         }
     };
     let json: Value = serde_json::from_str(&answer.body).unwrap_or_default();
-    let mut said = match json["error"]["message"].as_str() {
-        _ if answer.status.is_redirection() => "redirects are not followed".to_owned(),
-        Some(message) => message.to_owned(),
-        None => answer.body,
+    let said = json["error"]["message"].as_str().unwrap_or(&answer.body);
+    let shown = match answer.status.as_u16() {
+        300..=399 => "redirects are not followed".to_owned(),
+        // These answers are about the secret, and often quote it.
+        401 | 403 => String::new(),
+        _ => without_secrets(said, secrets),
     };
-    if let Some(secret) = secret {
-        said = said.replace(secret, "(secret)");
-    }
-    let error = format!("the receiver answered {}: {said}", answer.status.as_u16());
+    let error = format!("the receiver answered {}: {shown}", answer.status.as_u16());
     let error = one_line(error.trim_end_matches([':', ' ']));
     let is_stripes_duplicate = json["error"]["code"] == "duplicate_meter_event"
         || said.contains("already exists with identifier");
@@ -108,7 +109,7 @@ mod tests {
             retry_after: None,
             body: body.to_owned(),
         };
-        judge(format, items, Some("sk_1"), Ok(answer))
+        judge(format, items, &["sk_1".to_owned()], Ok(answer))
     }
 
     #[test]
@@ -127,6 +128,47 @@ mod tests {
         ] {
             let found = format!("{:?}", verdict(format, items, status, body));
             assert!(found.starts_with(expected), "{format:?} {status}: {found}");
+        }
+    }
+
+    #[test]
+    fn an_error_holds_no_spelling_of_the_secret() {
+        let secrets = ["whsec_MfKQ9r8GKYqrTwjUPD8I", "sk/live/AbCd1234+secret"].map(String::from);
+        let error = |status: u16, body: &str| {
+            let answer = Answer {
+                status: StatusCode::from_u16(status).unwrap(),
+                retry_after: None,
+                body: body.to_owned(),
+            };
+            match judge(Format::CloudEvents, 1, &secrets, Ok(answer)) {
+                Verdict::Rejected(error) | Verdict::Failed(Failure { error, .. }) => error,
+                Verdict::Delivered => panic!("{status} is no success"),
+            }
+        };
+        for spelling in [
+            r"sk\/live\/AbCd1234+secret",
+            r"sk\\\/live\\\/AbCd1234\\u002bsecret",
+            r"\u0073\u006b\u002f\u006c\u0069\u0076\u0065\u002f\u0041",
+            "sk%2Flive%2FAbCd1234%2Bsecret",
+            "sk%252Flive%252FAb",
+            "sk&#x2F;live&#47;Ab",
+            "MfKQ9r8GKYqrTwjUPD8I",
+            "SK/LIVE/ABCD1234+SECRET",
+            "sk/live/AbCd12...",
+            "***1234+secret",
+            "QmVhcmVyIHNrL2xpdmUvQWJDZDEyMzQrc2VjcmV0",
+            "736b2f6c6976652f41624364313233342b736563726574",
+        ] {
+            for status in [400, 500] {
+                assert_eq!(
+                    error(status, &format!("bad token {spelling} for cus_1")),
+                    format!("the receiver answered {status}: bad token (secret) for cus_1")
+                );
+            }
+        }
+        for status in [401, 403] {
+            let expected = format!("the receiver answered {status}");
+            assert_eq!(error(status, "terces+4321dCbA/evil/ks"), expected);
         }
     }
 

@@ -8,6 +8,7 @@
 mod address;
 mod answer;
 mod client;
+mod redact;
 mod round;
 pub(crate) mod secret;
 mod sink;

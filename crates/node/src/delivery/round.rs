@@ -281,7 +281,7 @@ impl<'a> Round<'a> {
                 }
             };
             let result = client.post(message).await;
-            let error = match answer::judge(format, request.len(), token, result) {
+            let error = match answer::judge(format, request.len(), &secrets, result) {
                 Verdict::Delivered => None,
                 Verdict::Rejected(error) => Some(error),
                 Verdict::Failed(failure) if self.is_hopeless(&failure, sent) => Some(failure.error),

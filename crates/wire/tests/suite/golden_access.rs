@@ -13,10 +13,11 @@ use tollgate_core::account::Name;
 use tollgate_core::admin::access::{
     AccessKey, AccessRecord, ApiUse, ChangeRequest, Decision, Difference, Outcome, Policy, Token,
 };
+use tollgate_core::admin::replies::Holder;
 use tollgate_core::admin::{AdminReply, Change, TaggedItem};
 use tollgate_core::audit::Action;
 use tollgate_core::hex;
-use tollgate_core::ids::Revision;
+use tollgate_core::ids::{NodeId, Revision};
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::protocol::access::{
     AccessChange, AccessReply, AdminRole, NewToken, ResourceKind,
@@ -156,6 +157,22 @@ fn records() -> Vec<(AccessKey, AccessRecord)> {
     ]
 }
 
+/// Every kind of holder of a remembered reply.
+pub(crate) fn holders() -> [Tagged<Holder>; 4] {
+    let person = |token_role| Holder::Person {
+        name: name("ann"),
+        token_role,
+    };
+    let billing = person(Some(AdminRole::Billing));
+    [
+        billing,
+        person(None),
+        Holder::Credit(12),
+        Holder::Request(57),
+    ]
+    .map(Tagged)
+}
+
 /// One line of hexadecimal digits for each sample, which must also decode to itself.
 fn lines<T: Serialize + DeserializeOwned + PartialEq + Debug>(samples: &[T]) -> String {
     let line = |sample: &T| {
@@ -171,6 +188,18 @@ fn lines<T: Serialize + DeserializeOwned + PartialEq + Debug>(samples: &[T]) -> 
 
 #[test]
 fn tokens_and_approvals_keep_their_encoding() {
-    let text = [lines(&changes()), lines(&replies()), lines(&records())].join("\n");
+    let backup = Change::from(AccessChange::NoteBackup {
+        id: name("9c1d"),
+        node: NodeId(2),
+        began: LedgerTime(1000),
+    });
+    let of_version_4 = lines(&[backup]) + &lines(&holders());
+    let text = [
+        lines(&changes()),
+        lines(&replies()),
+        lines(&records()),
+        of_version_4,
+    ]
+    .join("\n");
     expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/access.txt")].assert_eq(&text);
 }

@@ -418,6 +418,11 @@ fn records_keep_their_bytes_and_digests() {
     catalog.extend(crate::golden_licensing::records());
     catalog.extend(crate::golden_credentials::records());
     catalog.push(crate::golden_resources::record());
+    let [holder, ..] = crate::golden_access::holders();
+    catalog.push((
+        CatalogKey::ReplyHolder(5),
+        CatalogRecord::ReplyHolder(holder),
+    ));
     let mut billing = billing_records();
     let [last_use, many_networks, second_event] = key_activity_records();
     billing.extend([last_use, many_networks]);

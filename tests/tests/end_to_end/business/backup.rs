@@ -262,6 +262,11 @@ fn three_data_directories_are_destroyed_under_load_and_restored() {
     let entries = done(&cluster, "audit list --limit 1000");
     let next = usize::try_from(saved["audit_entries"].as_u64().unwrap()).unwrap();
     assert_eq!(entries[next]["resource"], "cluster/incarnation");
+    let is_backup = |it: &&Value| it["resource"].as_str().unwrap().starts_with("backup/");
+    let backups: Vec<_> = (entries.as_array().unwrap().iter())
+        .filter(is_backup)
+        .collect();
+    assert_eq!(backups.len(), 1, "a backup contains its own audit entry");
 
     load.wait_for_more();
     let admitted = load.stop();

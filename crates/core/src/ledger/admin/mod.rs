@@ -15,6 +15,7 @@ mod audit;
 mod billing;
 mod credits;
 mod destinations;
+mod idempotency;
 mod import;
 mod incarnation;
 mod keys;
@@ -39,7 +40,6 @@ pub use crate::protocol::admin::{
 };
 
 use crate::base::ids::{NodeId, Units};
-use crate::catalog::idempotency::Remembered;
 use crate::catalog::staging::{Part, PartKey};
 use crate::ledger::Ledger;
 use crate::model::account::{AccountId, Name};
@@ -84,19 +84,6 @@ pub fn beyond_out(units: Units, out: Units) -> Option<Problem> {
     (!fits).then(|| Problem::new("units", units, expected, help))
 }
 
-impl Ledger {
-    /// Whether a command was sent under this idempotency key before: it gets the answer of then,
-    /// whatever stands now.
-    #[must_use]
-    pub fn has_answered(&self, command: &AdminCommand) -> bool {
-        let key = command.idempotency_key.as_ref();
-        key.is_some_and(|key| {
-            let replies = &self.catalog.replies;
-            replies.find(&command.principal, key).is_some()
-        })
-    }
-}
-
 pub(crate) fn apply(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
     if let Some(why) = command.malformed() {
         return AdminReply::Malformed(why.into());
@@ -114,37 +101,7 @@ pub(crate) fn apply(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
     {
         return stage(ledger, command, upload, *part, items);
     }
-    let Some(key) = &command.idempotency_key else {
-        return judge(ledger, command);
-    };
-    let content = command.content_hash();
-    if let Some(remembered) = ledger.catalog.replies.find(&command.principal, key) {
-        return if remembered.content == content {
-            remembered.reply.clone()
-        } else {
-            AdminReply::IdempotencyMismatch
-        };
-    }
-    let reply = judge(ledger, command);
-    let stays_refused = match &reply {
-        AdminReply::Conflict { expected, current } => expected < current,
-        AdminReply::Held { .. } => true,
-        _ => false,
-    };
-    if stays_refused {
-        // A late copy names the same base or count, which never comes again. The sender may look
-        // and send the change once more.
-        return reply;
-    }
-    let (principal, key) = (command.principal.clone(), key.clone());
-    let remembered = Remembered {
-        principal,
-        key,
-        content,
-        reply: reply.clone(),
-    };
-    ledger.catalog.replies.remember(remembered);
-    reply
+    idempotency::apply_once(ledger, command)
 }
 
 fn stage(

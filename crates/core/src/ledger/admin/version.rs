@@ -6,7 +6,7 @@ use crate::ledger::Ledger;
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply, Change};
 use crate::protocol::audit::Action;
-use crate::protocol::version::CLUSTER_VERSION_3;
+use crate::protocol::version::{CLUSTER_VERSION_3, CLUSTER_VERSION_4};
 use serde_json::json;
 
 impl Ledger {
@@ -52,6 +52,9 @@ pub(super) fn raise(ledger: &mut Ledger, command: &AdminCommand, to: u32) -> Adm
     ledger.catalog.set_cluster_version(to);
     if from < CLUSTER_VERSION_3 && to >= CLUSTER_VERSION_3 {
         ledger.begin_billing();
+    }
+    if from < CLUSTER_VERSION_4 && to >= CLUSTER_VERSION_4 {
+        super::idempotency::assign_holders(ledger);
     }
     if !ledger.is_unused() {
         ledger.state(Statement {

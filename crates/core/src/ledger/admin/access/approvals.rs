@@ -6,14 +6,17 @@
 use super::records::{ChangeRequest, Decision, Outcome};
 use super::requests::{self, REQUEST_TTL_MS};
 use super::tokens::TOKENS_MAX;
-use super::{done, kinds, policy, preview};
+use super::{done, effects, policy, preview};
 use crate::base::hex;
+use crate::catalog::idempotency::Holder;
 use crate::ledger::Ledger;
 use crate::ledger::admin::audit::Statement;
 use crate::ledger::admin::execute;
 use crate::protocol::access::{AccessReply, AdminRole, ResourceKinds};
 use crate::protocol::admin::{AdminCommand, AdminReply, Change, items_hash};
 use crate::protocol::audit::Action;
+use crate::protocol::billing::BillingChange;
+use crate::protocol::version::CLUSTER_VERSION_4;
 use serde_json::{Value, json};
 
 /// Stores a change as a request if it needs approval. Returns `None` if it may be executed now.
@@ -48,8 +51,7 @@ fn request(
     command: &AdminCommand,
     protected: &ResourceKinds,
 ) -> Option<AdminReply> {
-    let mut kinds = &kinds::of_change(&command.change) & protected;
-    if kinds.is_empty() {
+    if effects::possible(ledger, &command.change).is_disjoint(protected) {
         return None;
     }
     let now = ledger.time();
@@ -57,7 +59,7 @@ fn request(
         Ok(diff) => diff,
         Err(reply) => return Some(reply),
     };
-    kinds.retain(|kind| diff.iter().any(|it| kinds::may_be(&it.resource, *kind)));
+    let kinds = &effects::actual(ledger, &command.change, &diff) & protected;
     if kinds.is_empty() {
         return None;
     }
@@ -83,7 +85,9 @@ fn request(
             && preview::preview(ledger, command, it.created)
                 .is_ok_and(|diff| preview::sha256(&diff) == it.diff_sha256)
     };
-    if let Some(earlier) = ledger.change_requests().find(is_same) {
+    if !is_new_amount(ledger, command)
+        && let Some(earlier) = ledger.change_requests().find(is_same)
+    {
         return Some(pending(earlier));
     }
     if let Err(problem) = requests::insert(ledger, &request, &command.change, diff) {
@@ -92,6 +96,17 @@ fn request(
     let values = (None, view(&request));
     record(ledger, command, Action::Create, request.id, values);
     Some(pending(&request))
+}
+
+/// True for a credit or an adjustment under a new idempotency key. Two of these add up, so an equal
+/// request that is already pending is not the same one.
+fn is_new_amount(ledger: &Ledger, command: &AdminCommand) -> bool {
+    let adds_up = match &command.change {
+        Change::AddCredit(_) => true,
+        Change::Billing(change) => matches!(change.0, BillingChange::Correct { .. }),
+        _ => false,
+    };
+    adds_up && command.idempotency_key.is_some() && ledger.cluster_version() >= CLUSTER_VERSION_4
 }
 
 fn pending(request: &ChangeRequest) -> AdminReply {
@@ -174,8 +189,7 @@ fn carry_out(ledger: &mut Ledger, request: &ChangeRequest) -> Result<(), String>
     }
     let diff = preview::preview(ledger, &command, request.created).map_err(|it| refusal(&it))?;
     // The request's kinds decide which roles may approve it.
-    let mut protected = &kinds::of_change(&command.change) & &policy::protected(ledger);
-    protected.retain(|kind| diff.iter().any(|it| kinds::may_be(&it.resource, *kind)));
+    let protected = &effects::actual(ledger, &command.change, &diff) & &policy::protected(ledger);
     if !protected.is_subset(&request.kinds) {
         return Err("the approval policy now covers more of it".to_owned());
     }
@@ -190,6 +204,10 @@ fn carry_out(ledger: &mut Ledger, request: &ChangeRequest) -> Result<(), String>
     // Every change that takes effect leaves an audit entry.
     if ledger.meta.audit_head == head {
         return Err(refusal(&reply));
+    }
+    if let AdminReply::CreditAdded { credit, .. } = reply {
+        let replies = &mut ledger.catalog.replies;
+        replies.hand_over(&Holder::Request(request.id), &Holder::Credit(credit));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Says which kinds of resource a change touches.
+//! Says which kinds of resource a change names, and of which kind an entry of a diff is.
 //!
 //! The matches here have no catch-all arm, so a new kind of change does not compile until somebody
 //! has decided whether it can need approval.
@@ -10,7 +10,7 @@ use crate::protocol::credentials::{CredentialItem, KeyChange};
 use crate::protocol::delivery::DestinationAction;
 use crate::protocol::item::ItemView;
 
-/// The kinds of resource that a change may touch. A change with none never needs approval.
+/// The kinds of resource that a change names. [`super::effects`] adds those that it changes besides.
 pub(super) fn of_change(change: &Change) -> ResourceKinds {
     let kind = match change {
         Change::Apply { items } => return of_items(items),
@@ -54,6 +54,7 @@ pub(super) fn of_change(change: &Change) -> ResourceKinds {
             AccessChange::SetPolicy(_) => Some(Kind::Policy),
             AccessChange::RevokeToken { .. }
             | AccessChange::NoteUse { .. }
+            | AccessChange::NoteBackup { .. }
             | AccessChange::Approve { .. }
             | AccessChange::Reject { .. } => None,
         },

@@ -5,6 +5,7 @@
 
 mod api_use;
 mod approvals;
+mod effects;
 mod kinds;
 mod policy;
 mod preview;
@@ -23,15 +24,23 @@ pub use requests::{
 };
 pub use tokens::{TOKEN_LIFETIME_MS_MAX, TOKEN_NAME_BYTES_MAX, TOKENS_MAX, TOKENS_PER_PERSON_MAX};
 
+use super::audit::Statement;
 use crate::ledger::Ledger;
 use crate::protocol::access::{AccessChange, AccessReply};
-use crate::protocol::admin::{AdminCommand, AdminReply};
+use crate::protocol::admin::{AdminCommand, AdminReply, Change};
+use crate::protocol::audit::Action;
+use serde_json::json;
 use std::convert::identity;
 
 /// Returns the reply to a command that must not be executed now.
 ///
 /// A ledger below cluster version 3 has no tokens and no policy, so it lets every command pass.
 pub(super) fn intercept(ledger: &mut Ledger, command: &AdminCommand) -> Option<AdminReply> {
+    // A backup has already happened, so it is recorded even if its token has ended since.
+    if matches!(&command.change, Change::Access(it) if matches!(it.0, AccessChange::NoteBackup { .. }))
+    {
+        return None;
+    }
     let token = ledger.token_of(&command.principal);
     if token.is_some_and(|token| !token.is_active(ledger.time())) {
         let why = "the token has expired or was revoked".to_owned();
@@ -53,6 +62,18 @@ pub(super) fn apply(
         AccessChange::NoteUse { caller_role } => {
             api_use::note(ledger, &command.principal, *caller_role);
             unchanged(ledger)
+        }
+        AccessChange::NoteBackup { id, node, began } => {
+            ledger.state(Statement {
+                principal: &command.principal,
+                reason: &command.reason,
+                action: Action::Create,
+                resource: format!("backup/{id}"),
+                before: None,
+                after: Some(json!({ "node": node, "began": began })),
+                revision: ledger.catalog.revision(),
+            });
+            done(ledger, 1)
         }
         AccessChange::SetPolicy(kinds) => policy::set(ledger, command, kinds),
         AccessChange::Approve {

@@ -229,6 +229,7 @@ fn access(ledger: &Ledger, command: &AdminCommand, change: &AccessChange) -> Pre
         AccessChange::SetPolicy(_)
         | AccessChange::RevokeToken { .. }
         | AccessChange::NoteUse { .. }
+        | AccessChange::NoteBackup { .. }
         | AccessChange::Approve { .. }
         | AccessChange::Reject { .. } => Err(unchanged(ledger)),
     }

@@ -8,6 +8,7 @@
 use super::records::{AccessKey, AccessRecord, ChangeRequest, Difference};
 use crate::base::hex;
 use crate::base::tagged::Tagged;
+use crate::catalog::idempotency::Holder;
 use crate::ledger::Ledger;
 use crate::ledger::admin::audit;
 use crate::model::problem::Problem;
@@ -165,6 +166,7 @@ fn make_room(ledger: &mut Ledger, needed: u64) {
         remove_all(ledger, parts_of(id));
         remove_all(ledger, diff_of(id));
         ledger.access.remove(&AccessKey::Request(id));
+        ledger.catalog.replies.forget_all_of(&Holder::Request(id));
     }
 }
 
