@@ -21,6 +21,7 @@ const ARCHIVES: &[(&str, u32)] = &[
     ("format-4.tar.gz", 1),
     ("format-5.tar.gz", 2),
     ("cluster-version-3.tar.gz", 3),
+    ("cluster-version-4.tar.gz", 4),
 ];
 
 /// An unpacked archive with new certificates.

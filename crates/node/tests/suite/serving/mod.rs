@@ -10,6 +10,7 @@ mod addresses;
 mod admin;
 mod badinput;
 mod cluster;
+mod controls;
 mod distance;
 mod drained;
 mod edge;
