@@ -2,7 +2,9 @@
 
 import asyncio
 import base64
+import contextlib
 import hmac
+import itertools
 import json
 import logging
 import re
@@ -15,6 +17,7 @@ import pytest
 from conftest import DEADLINE, until
 from fastapi import FastAPI, Request, WebSocket
 from fastapi.responses import StreamingResponse
+from starlette.requests import ClientDisconnect
 from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect
 
@@ -111,6 +114,40 @@ def test_the_handler_gets_the_identity_but_no_key_or_forged_header(edge, serve):
     posted = ask(f"{api}/chat/1", {"X-API-Key": edge.key, "Authorization": "Basic eA=="}, "POST", content="hi").json()
     assert (posted["body"], posted["headers"]["authorization"]) == ("hi", "Basic eA==")
     assert "x-api-key" not in posted["headers"]
+
+
+@pytest.mark.parametrize("spec_version", ["2.3", "2.4"])
+@pytest.mark.parametrize(("wait", "chunks", "tokens"), [(DEADLINE, range(50), 5000), (0.01, itertools.count(), 900)])
+def test_a_stream_goes_on_after_a_hang_up_until_it_reports_its_usage(edge, spec_version, wait, chunks, tokens):
+    """Starlette stops a stream when it receives a disconnect or, from version 2.4 of ASGI, when `send` fails."""
+
+    async def stream(scope, receive, send):
+        async def words():
+            for _ in chunks:
+                await asyncio.sleep(0)
+                yield "word "
+            caller_of(scope).usage["tokens"] = 5000
+
+        await StreamingResponse(words())(scope, receive, send)
+
+    async def receive():
+        return {"type": "http.disconnect"}
+
+    async def send(message):
+        if spec_version == "2.4" and message["type"] == "http.response.body":
+            raise OSError("The client has gone.")
+
+    async def request():
+        client = Watched(edge.url)
+        options = {"reserve": lambda _: {"costs": {"tokens": 900}}, "hang_up_wait": wait}
+        scope = {"type": "http", "asgi": {"spec_version": spec_version}, "path": "/api/chat/1"}
+        scope["headers"] = [(b"x-api-key", edge.key.encode())]
+        with contextlib.suppress(ClientDisconnect, OSError):
+            await TollgateMiddleware(stream, client=client, **options)(scope, receive, send)
+        await client.aclose()
+        return client.settled
+
+    assert until(lambda: asyncio.run(request())) == [{"requests": 1, "tokens": tokens}]
 
 
 @pytest.mark.parametrize("reserve", [None, always])

@@ -11,13 +11,11 @@ import anyio
 
 from .admission import RESERVED, Admission, Caller, HttpRequest, admit
 from .client import Client, EdgeUnreachable, TollgateError
+from .hang_up import Message, PatientConnection, Receive, Send
 from .messages import ReserveFields
 from .replies import Refusal, refusal
 
 Scope = MutableMapping[str, Any]
-Message = MutableMapping[str, Any]
-Receive = Callable[[], Awaitable[Message]]
-Send = Callable[[Message], Awaitable[None]]
 App = Callable[[Scope, Receive, Send], Awaitable[None]]
 
 _log = logging.getLogger("tollgate")
@@ -39,6 +37,7 @@ class TollgateMiddleware:
     `fail` says what happens when no edge answers: "closed" responds with a 503, and "open" lets the request through
     without an identity. `reserve` returns the fields of a reservation for a request whose cost is known only at its
     end, and None for any other. `credential_headers` are removed before the application sees the request.
+    A reserved request that has reported no usage yet learns only after `hang_up_wait` seconds that its client has gone.
     """
 
     def __init__(
@@ -49,12 +48,16 @@ class TollgateMiddleware:
         fail: Literal["closed", "open"] = "closed",
         reserve: Callable[[HttpRequest], ReserveFields | None] | None = None,
         credential_headers: Iterable[str] = ("authorization", "x-api-key"),
+        hang_up_wait: float = 5.0,
     ) -> None:
         if fail not in ("closed", "open"):
             raise ValueError('`fail` must be "closed" or "open".')
         if isinstance(credential_headers, str):
             raise ValueError("`credential_headers` must be a list of names.")
+        if not 0 <= hang_up_wait <= 86_400:
+            raise ValueError("`hang_up_wait` must be a number of seconds from 0 to 86400.")
         self._app = app
+        self._hang_up_wait = hang_up_wait
         self._client = client
         self._fail = fail
         self._reserve = reserve
@@ -69,6 +72,10 @@ class TollgateMiddleware:
         outcome = await self._decide(request)
         if isinstance(outcome, Refusal):
             return await _refuse(scope, receive, send, outcome)
+
+        if scope["type"] == "http" and outcome.caller.reservation is not None:
+            connection = PatientConnection(receive, send, outcome.caller, self._hang_up_wait)
+            receive, send = connection.receive, connection.send
 
         async def send_with_headers(message: Message) -> None:
             if message["type"] in _RESPONSE_STARTS:

@@ -8,6 +8,9 @@ import { badRequest, rateLimitHeaders, refusal } from './replies.js';
 const HEADERS_MAX = 90;
 const HEADER_BYTES_MAX = 60 * 1024;
 
+// The edge's default for `ttl_ms`.
+const TTL_MS = 60_000;
+
 // Some frameworks read an underscore or a dot in a header's name as a hyphen.
 const RESERVED = /^x[-_.]tollgate[-_.]/;
 const METHOD_OVERRIDE = /^x[-_.](http[-_.]method([-_.]override)?|method[-_.]override)$/;
@@ -73,6 +76,8 @@ export interface MiddlewareOptions {
 export interface Admission {
   caller: Caller;
   responseHeaders: HeaderList;
+  /** When the caller's reservation expires unless it is extended, on the clock of `performance.now`. */
+  expiresAt?: number;
 }
 
 /** The callers of admitted requests, by the framework's request object. */
@@ -204,6 +209,7 @@ async function reserved(client: Client, request: HttpRequest, own: ReserveFields
   const isSigned = headers.has('signature-input') && HOST.test(host) && /^\/[^#]*$/.test(target);
   if (!isSigned) headers.delete('cookie');
   const location = isSigned ? { url: `${scheme}://${host}${target}` } : { path };
+  const expiresAt = performance.now() + (own.ttl_ms ?? TTL_MS);
   let decision;
   try {
     decision = await client.reserve({
@@ -227,7 +233,7 @@ async function reserved(client: Client, request: HttpRequest, own: ReserveFields
   if (overage) responseHeaders.push(['x-tollgate-overage', overage]);
   const held = { reservation, reserved: decision.reserved ?? {} };
   const caller = newCaller({ customer, license, plan, environment, overage, user: own.user ?? null, ...held });
-  return { caller, responseHeaders };
+  return { caller, responseHeaders, expiresAt };
 }
 
 function relayed(answer: Reply): Reply {

@@ -4,6 +4,9 @@ import type { Request, RequestHandler, Response } from 'express';
 import { callers, Gate, identityHeaders, type MiddlewareOptions } from './admission.js';
 import type { HeaderList } from './client.js';
 
+// A reservation that has expired counts in full, so it is settled at least this long before.
+const EXPIRY_MARGIN_MS = 1000;
+
 /** Returns middleware that lets only the requests through which the edge allows. */
 export function tollgate(options: MiddlewareOptions): RequestHandler {
   const gate = new Gate(options);
@@ -13,7 +16,6 @@ export function tollgate(options: MiddlewareOptions): RequestHandler {
 }
 
 async function guard(gate: Gate, request: Request, response: Response): Promise<boolean> {
-  const closed = new Promise((resolve) => response.once('close', resolve));
   // `request.headers` has only the first of two Authorization headers.
   const headers = request.rawHeaders.flatMap((name, index, raw): HeaderList =>
     index % 2 === 0 ? [[name.toLowerCase(), raw[index + 1] ?? '']] : [],
@@ -36,14 +38,35 @@ async function guard(gate: Gate, request: Request, response: Response): Promise<
     return false;
   }
 
-  const { caller, responseHeaders } = outcome;
-  // The client may have hung up before this middleware ran, so that there is no event to wait for.
-  void (response.closed ? Promise.resolve() : closed).then(() => gate.settle(caller));
+  const { caller, responseHeaders, expiresAt = 0 } = outcome;
+  if (caller.reservation) {
+    const settle = () => void ended(response, expiresAt - EXPIRY_MARGIN_MS).then(() => gate.settle(caller));
+    // The client may have hung up already, so that there is no event to wait for.
+    if (response.closed) settle();
+    else response.once('close', settle);
+  }
   callers.set(request, caller);
   const hidden = new Set(headers.filter(([name, value]) => gate.hides(name, value)).map(([name]) => name));
   replaceHeaders(request, hidden, headers, identityHeaders(caller));
   for (const [name, value] of responseHeaders) response.setHeader(name, value);
   return true;
+}
+
+/**
+ * Waits until the handler has ended a response that is closed, but not beyond `deadline`. A handler goes on after its
+ * client has hung up, and may report its usage only at its end. No event tells of that, so `end` is wrapped.
+ */
+function ended(response: Response, deadline: number): Promise<void> {
+  if (response.writableEnded) return Promise.resolve();
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, Math.max(0, deadline - performance.now())).unref();
+    const end = response.end.bind(response) as (...parts: unknown[]) => Response;
+    response.end = (...parts: unknown[]) => {
+      clearTimeout(timer);
+      resolve();
+      return end(...parts);
+    };
+  });
 }
 
 /** Changes all three views that Node.js has of a request's headers. */

@@ -8,6 +8,8 @@ export interface FetchOptions<Rest extends unknown[]> extends MiddlewareOptions 
   clientIp?: (request: Request, ...rest: Rest) => string | undefined;
   /** The prefix that a router has removed from the URL before it calls this handler, such as `/api`. */
   mountPath?: string;
+  /** How long a body is still read after its client has gone, if `usage` is empty. The default is 5000. */
+  hangUpWaitMs?: number;
 }
 
 /** Wraps a handler so that it gets only the requests which the edge allows. */
@@ -18,6 +20,9 @@ export function withTollgate<Rest extends unknown[]>(
   const gate = new Gate(options);
   const mountPath = options.mountPath ?? '';
   if (!/^(\/[^/]+)*$/.test(mountPath)) throw new TypeError('`mountPath` must start with a slash and not end with one.');
+  const { hangUpWaitMs = 5000 } = options;
+  if (!(hangUpWaitMs >= 0 && hangUpWaitMs <= 86_400_000))
+    throw new TypeError('`hangUpWaitMs` must be a number from 0 to 86400000.');
 
   return async (request, ...rest) => {
     const url = new URL(request.url);
@@ -42,13 +47,22 @@ export function withTollgate<Rest extends unknown[]>(
       const admitted = new Request(request, { headers: [...visible, ...identityHeaders(caller)] });
       callers.set(admitted, caller);
       const response = await handler(admitted, ...rest);
+      const hangUp = async (reader: Reader, reason: unknown) => {
+        await readOn(reader, hangUpWaitMs, () => Object.keys(caller.usage).length === 0);
+        await reader.cancel(reason).catch(() => undefined);
+        await settle();
+      };
       // Nobody reads the body of a response to HEAD, or to a client that has hung up.
-      const isStreamed = caller.reservation && response.body && request.method !== 'HEAD' && !request.signal.aborted;
-      if (!isStreamed) await settle();
+      const body = caller.reservation && request.method !== 'HEAD' ? response.body : null;
+      if (body && request.signal.aborted) {
+        await hangUp(body.getReader(), request.signal.reason);
+        return new Response(null, response);
+      }
+      if (!body) await settle();
       // A response that accepts a WebSocket cannot be copied.
       if (response.status < 200) return response;
       // The response is copied because its headers may be immutable.
-      const copy = new Response(isStreamed ? watched(response.body, settle) : response.body, response);
+      const copy = new Response(body ? watched(body, settle, hangUp) : response.body, response);
       for (const [name, value] of responseHeaders) copy.headers.set(name, value);
       return copy;
     } catch (error) {
@@ -58,13 +72,38 @@ export function withTollgate<Rest extends unknown[]>(
   };
 }
 
-/** Passes a body on, and calls `onEnd` when it ends, fails or is cancelled. */
-function watched(body: ReadableStream<Uint8Array>, onEnd: () => Promise<void>): ReadableStream<Uint8Array> {
+type Reader = ReadableStreamDefaultReader<Uint8Array>;
+
+/** Discards a body while `isAwaited` holds, for at most `waitMs`. A stream may report its usage only at its end. */
+async function readOn(reader: Reader, waitMs: number, isAwaited: () => boolean): Promise<void> {
+  const deadline = performance.now() + waitMs;
+  // Cancelling ends a read that is waiting.
+  const timer = setTimeout(() => void reader.cancel().catch(() => undefined), waitMs);
+  try {
+    while (isAwaited() && performance.now() < deadline && !(await reader.read()).done) {
+      // A body that is always ready must not keep other requests waiting.
+      await new Promise((resolve) => setTimeout(resolve));
+    }
+  } catch {
+    // The body has failed, so it has nothing more to report.
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** Passes a body on. It calls `onEnd` when the body ends or fails, and `onCancel` when the client has gone. */
+function watched(
+  body: ReadableStream<Uint8Array>,
+  onEnd: () => Promise<void>,
+  onCancel: (reader: Reader, reason: unknown) => Promise<void>,
+): ReadableStream<Uint8Array> {
   const reader = body.getReader();
+  let isCancelled = false;
   return new ReadableStream({
     async pull(controller) {
       try {
         const { done, value } = await reader.read();
+        if (isCancelled) return;
         if (!done) return controller.enqueue(value);
         // Some platforms stop a handler as soon as its response has ended.
         await onEnd();
@@ -74,6 +113,9 @@ function watched(body: ReadableStream<Uint8Array>, onEnd: () => Promise<void>): 
         throw error;
       }
     },
-    cancel: (reason) => reader.cancel(reason).finally(onEnd),
+    cancel(reason) {
+      isCancelled = true;
+      return onCancel(reader, reason);
+    },
   });
 }

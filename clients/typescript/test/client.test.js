@@ -46,6 +46,13 @@ function expressApi(express, options) {
   api.get('/chat/endless', (request, response) => {
     callerOf(request).usage.tokens = 5;
     response.write('one ');
+    response.on('close', () => response.end());
+  });
+  api.get('/chat/late', async (request, response) => {
+    response.write('one ');
+    await options.finished;
+    callerOf(request).usage.tokens = 5000;
+    response.end('two');
   });
   api.get('/chat/broken', (request) => {
     callerOf(request).usage.tokens = 3;
@@ -70,6 +77,15 @@ function honoApi(options) {
   };
   api.get('/chat/stream', (c) => streamed(c, 42, (controller) => controller.close()));
   api.get('/chat/endless', (c) => streamed(c, 5, () => undefined));
+  api.get('/chat/late', (c) => {
+    async function* words() {
+      yield Buffer.from('one ');
+      await options.finished;
+      for (let word = 0; word < 10; word++) yield Buffer.from('two ');
+      callerOf(c.req.raw).usage.tokens = 5000;
+    }
+    return new Response(ReadableStream.from(words()));
+  });
   api.get('/chat/broken', (c) => {
     callerOf(c.req.raw).usage.tokens = 3;
     throw new Error('The handler failed.');
@@ -164,6 +180,29 @@ for (const [framework, application] of Object.entries(frameworks)) {
     hangUp.abort();
     assert.deepEqual(await until(() => client.settled.pop()), { requests: 1, tokens: 5 });
   });
+
+  for (const [what, waitMs, tokens] of [
+    ['pays what the handler reports afterwards', DEADLINE, 5000],
+    ['pays the reservation if the handler takes too long', 1, 900],
+  ]) {
+    test(`${framework}: a client that hangs up ${what}`, async (t) => {
+      // The reservation outlasts what the middleware asked for, so that no settlement comes too late.
+      const client = new Watched();
+      client.reserve = (fields) => Client.prototype.reserve.call(client, { ...fields, ttl_ms: 2 * DEADLINE });
+      let finish;
+      const finished = new Promise((resolve) => (finish = resolve));
+      const reserve = () => ({ costs: { tokens: 900 }, ttl_ms: waitMs });
+      const listener = application({ client, reserve, finished, hangUpWaitMs: waitMs });
+      const url = await serve(t, (request, response) => {
+        response.on('close', () => response.statusCode === 200 && tokens === 5000 && setTimeout(finish));
+        listener(request, response);
+      });
+      const hangUp = new AbortController();
+      await until(async () => (await fetch(`${url}/api/chat/late`, { headers: key, signal: hangUp.signal })).ok);
+      hangUp.abort();
+      assert.deepEqual(await until(() => client.settled.pop()), { requests: 1, tokens });
+    });
+  }
 
   for (const [mode, reserve] of [
     ['checking', undefined],

@@ -36,7 +36,8 @@ pub use cache::reservations::{
 };
 pub use driver::journal::JournalError;
 pub use handle::{
-    Call, CallerId, Checks, Decision, Edge, EdgeError, FakeEdge, Guess, InFlight, Reservation,
+    Admission, Call, CallerId, Checks, Decision, Edge, EdgeError, FakeEdge, Guess, InFlight,
+    Interim, Reservation,
 };
 
 /// The types from Tollgate's internal crates that appear in the API of this crate and of

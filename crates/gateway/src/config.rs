@@ -18,6 +18,9 @@ use tollgate_http::Limits;
 /// The longest value of any timeout or delay in these sections.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 
+/// The default of `hang_up_wait`.
+pub(crate) const HANG_UP_WAIT: Duration = Duration::from_secs(5);
+
 /// The listeners of a [`Gateway`](crate::Gateway).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -118,6 +121,27 @@ pub struct ProxyConfig {
     /// Whether to pass the client's `Host` header on. By default the upstream's own name is sent.
     #[serde(default)]
     pub preserve_host: bool,
+    /// How long the upstream's response is still read after the client has gone, on a route whose
+    /// measured header or trailer has not arrived yet. The default is 5 s, and zero turns this off.
+    #[serde(default = "hang_up_wait", deserialize_with = "duration::deserialize")]
+    pub hang_up_wait: Duration,
+}
+
+fn hang_up_wait() -> Duration {
+    HANG_UP_WAIT
+}
+
+/// Checks that a timeout or delay is at least `least`, and not longer than a day.
+pub(crate) fn check_duration(
+    setting: &'static str,
+    found: Duration,
+    least: Duration,
+) -> Result<(), SettingError> {
+    if (least..=DURATION_MAX).contains(&found) {
+        return Ok(());
+    }
+    let problem = format!("is {found:?}, but must be between {least:?} and 24h");
+    Err(SettingError::new(setting, problem))
 }
 
 fn seconds<const N: u64>() -> Duration {
@@ -162,12 +186,10 @@ impl GatewayConfig {
         if let Some(proxy) = &self.proxy {
             durations.push(("proxy.upstream_timeout", proxy.upstream_timeout, shortest));
             durations.push(("proxy.idle_timeout", proxy.idle_timeout, shortest));
+            durations.push(("proxy.hang_up_wait", proxy.hang_up_wait, Duration::ZERO));
         }
         for (setting, found, least) in durations {
-            if !(least..=DURATION_MAX).contains(&found) {
-                let problem = format!("is {found:?}, but must be between {least:?} and 24h");
-                return Err(SettingError::new(setting, problem));
-            }
+            check_duration(setting, found, least)?;
         }
         Ok(())
     }
@@ -254,6 +276,7 @@ impl ProxyConfig {
             upstream_timeout: seconds::<60>(),
             idle_timeout: seconds::<75>(),
             preserve_host: false,
+            hang_up_wait: HANG_UP_WAIT,
         }
     }
 }

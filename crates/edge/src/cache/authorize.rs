@@ -183,6 +183,13 @@ impl PrincipalCache {
         Ok(principal)
     }
 
+    /// The principal of a request, however stale the cache is. It is `None` once the edge has stopped.
+    pub(crate) fn principal_of(&self, now: Mono, request: &Request<'_>) -> Option<Arc<Principal>> {
+        let mut pins = CallerPins::default();
+        let principal = self.lookup(&mut pins, now, request).ok()?;
+        self.open.load(Ordering::SeqCst).then(|| principal.clone())
+    }
+
     /// The user, the address and the attributes of a request, as its caller's plan counts them.
     pub(crate) fn subject_of(&self, request: &Request<'_>) -> Named {
         let pinned = self.principals.pin(self.hash_of_caller(request));

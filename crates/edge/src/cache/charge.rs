@@ -215,7 +215,7 @@ impl PrincipalCache {
         }
     }
 
-    pub(super) fn reserve(&self, now: Mono, operation: Operation, held: Reserved) -> ReservationId {
+    pub(crate) fn reserve(&self, now: Mono, operation: Operation, held: Reserved) -> ReservationId {
         let holder = match operation {
             Operation::Reserve(options) => Holder::Application(options),
             _ => Holder::InFlight,

@@ -5,10 +5,12 @@ use crate::api::CheckRequest;
 use crate::cache::reservations::ReservationId;
 use crate::cache::{Acquired, Operation};
 use crate::principal::{Charge, Permits, Priced};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_core::account::Name;
 use tollgate_core::ids::Units;
 use tollgate_core::routes::{Measure, Route};
+use tollgate_core::tariff::Denied;
 
 /// What a running request holds: its concurrency permits, and the units that its route reserves.
 ///
@@ -16,15 +18,18 @@ use tollgate_core::routes::{Measure, Route};
 /// and counts the reserved units in full, because the work may have been done.
 #[must_use = "dropping it ends the request at once"]
 pub struct InFlight {
-    edge: Edge,
+    pub(super) edge: Edge,
     permits: Permits,
     /// This is set if the route is settled later.
-    unsettled: Option<Unsettled>,
+    pub(super) unsettled: Option<Unsettled>,
 }
 
-struct Unsettled {
-    priced: Priced,
-    reservation: ReservationId,
+pub(super) struct Unsettled {
+    /// Its `full` leaves out what is counted already.
+    pub(super) priced: Priced,
+    pub(super) reservation: ReservationId,
+    /// What was counted while the request ran, by meter. See `interim.rs`.
+    pub(super) counted: BTreeMap<Name, Units>,
 }
 
 impl Edge {
@@ -51,6 +56,7 @@ impl Call<'_> {
                 let unsettled = priced.map(|priced| Unsettled {
                     priced,
                     reservation,
+                    counted: BTreeMap::new(),
                 });
                 (edge.cache.reservations.take_permits(reservation), unsettled)
             }
@@ -88,7 +94,7 @@ impl InFlight {
             return;
         };
         let (edge, priced) = (self.edge.clone(), &unsettled.priced);
-        let used = priced.with_response(status, read).unwrap_or_else(|error| {
+        let used = unsettled.uncounted(status, read).unwrap_or_else(|error| {
             tracing::warn!(%error, "a response could not be measured, so its reservation counts in full");
             priced.full
         });
@@ -110,6 +116,18 @@ impl InFlight {
 }
 
 impl Unsettled {
+    /// What the request has come to with this response, less what is counted already.
+    pub(super) fn uncounted(
+        &self,
+        status: u16,
+        mut read: impl FnMut(&Name, &Measure) -> Option<Units>,
+    ) -> Result<Charge, Denied> {
+        self.priced.with_response(status, |meter, measure| {
+            let counted = self.counted.get(meter).copied().unwrap_or(0);
+            Some(read(meter, measure)?.saturating_sub(counted))
+        })
+    }
+
     fn end(self, edge: &Edge, used: &Charge) {
         if edge.finish(self.reservation, used).is_some() {
             return;

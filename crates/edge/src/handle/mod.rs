@@ -4,6 +4,7 @@
 //! `miss.rs` asks the driver for it and `slow_path.rs` waits for the answer.
 
 mod abuse;
+mod admission;
 mod authentication;
 mod call;
 mod checks;
@@ -12,6 +13,7 @@ mod estimates;
 mod explanation;
 mod fake;
 mod in_flight;
+mod interim;
 mod miss;
 mod remote_grants;
 mod seats;
@@ -22,11 +24,13 @@ mod start;
 mod tests;
 
 pub use abuse::{CallerId, Guess};
+pub use admission::Admission;
 pub use call::Call;
 pub use checks::Checks;
 pub use decision::Decision;
 pub use fake::FakeEdge;
 pub use in_flight::InFlight;
+pub use interim::Interim;
 pub use start::EdgeError;
 
 use crate::api::status::{Left, SessionState, Status};

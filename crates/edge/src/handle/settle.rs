@@ -104,10 +104,7 @@ impl Edge {
                 return Ok(wanted);
             };
             let former = held.priced.full;
-            let is_spent = limits.quota(limit).is_some_and(|cell| {
-                plan.limits[limit].unreserved(cell) < units
-                    || cell.refused(self.clock.of_checks(), units).is_some()
-            });
+            let is_spent = limits.is_spent(limit, self.clock.of_checks(), units);
             held.trim(&former);
             Err(match is_spent {
                 true => ReservationError::QuotaExceeded(plan.limits[limit].name.clone()),

@@ -214,6 +214,13 @@ impl LimitSet {
         }
     }
 
+    /// True if the quota at this index cannot supply `units` more, by its estimate or its issuer's refusal.
+    pub(crate) fn is_spent(&self, index: usize, now: Mono, units: Units) -> bool {
+        self.quota(index).is_some_and(|cell| {
+            self.plan.limits[index].unreserved(cell) < units || cell.refused(now, units).is_some()
+        })
+    }
+
     /// The rates of throttled overage that `charge` does not need, because its quota still has room.
     pub(crate) fn idle_throttles(&self, charge: &Charge) -> LimitMask {
         let is_idle = |quota| !(charge.limits.has(quota) && self.is_beyond(quota, Some(charge)));

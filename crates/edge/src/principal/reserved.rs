@@ -104,12 +104,21 @@ impl Priced {
         self.with_costs(&measured.collect::<Vec<_>>())
     }
 
+    /// Lowers what the request still costs by a part that has been counted.
+    pub(crate) fn deduct(&mut self, part: &Charge) {
+        self.full = less(self.full, part);
+    }
+
     /// The costs of a charge, by the name of the meter.
     pub(crate) fn named(&self, charge: &Charge) -> Vec<(Name, Units)> {
         let meters = self.principal.limits.plan().tariff.meters();
         let named = |(meter, units): (usize, Units)| (meters[meter].clone(), units);
         charge.costs().map(named).collect()
     }
+}
+
+fn less(charge: Charge, part: &Charge) -> Charge {
+    charge.map(|meter, cost| cost.saturating_sub(part.cost(meter)))
 }
 
 impl Reserved {
@@ -165,10 +174,43 @@ impl Reserved {
                 cell.give_back(unused, *paid_at);
             }
         }
+        self.owe_rates(used);
+    }
+
+    fn owe_rates(&self, used: &Charge) {
+        let (limits, (paid, _)) = (&self.priced.principal.limits, &self.paid);
         // A throttle that let the request pass freely is not charged for it afterwards.
         let throttles = limits.plan().throttles.iter().map(|(_, rate)| *rate);
         let idle = throttles.filter(|rate| !paid.limits.has(*rate)).collect();
         limits.owe_rates(&used.without(idle), paid);
+    }
+
+    /// Counts a part of the usage on each rate and quota, and keeps the rest reserved. Returns the units
+    /// that no lease covered. The part still has to be metered.
+    pub(crate) fn count_part(&mut self, part: &Charge) -> Unleased {
+        self.owe_rates(part);
+        self.paid.0 = less(self.paid.0, part);
+        let unleased = self.cover(part);
+        for (limit, cell, cost) in self.priced.principal.limits.charged_quotas(part) {
+            let held = self.holds.entry(limit).or_default();
+            let units = cost.min(*held);
+            cell.quota().commit(units);
+            *held -= units;
+        }
+        self.priced.deduct(part);
+        unleased
+    }
+
+    /// Passes the request on to a reservation with other windows or terms, which holds nothing yet. This
+    /// one then costs nothing, and must be finished. Under the same plan, the rates stay paid.
+    pub(crate) fn hand_over(&mut self, priced: Priced) -> Self {
+        self.priced.full = Charge::default();
+        let (former, next) = (&self.priced.principal.caller, &priced.principal.caller);
+        let paid = match Arc::ptr_eq(&former.plan, &next.plan) {
+            true => std::mem::take(&mut self.paid.0),
+            false => Charge::default(),
+        };
+        Self::new(priced, &Charge::default(), (paid, self.paid.1))
     }
 
     /// Counts `used` on each rate and quota and puts the rest back. Returns the units that no lease covered,

@@ -72,9 +72,16 @@ impl Settlements {
             );
         }
         let mut measured = Measured::default();
+        // Envoy answers a malformed or stalled upload itself, although the API may have begun its work.
+        let details = entry("details");
+        let is_malformed = status == Ok(400) && details.starts_with("http1.");
+        let is_stalled = status == Ok(408) && details.ends_with("_timeout");
+        if is_malformed || is_stalled {
+            measured.note_broken_off();
+        }
         // The status is 0 if the client hung up first.
         measured.status = status.ok().and_then(|status| status.try_into().ok());
-        measured.has_failed = entry("details").starts_with("upstream_reset_after_response_started");
+        measured.has_failed = details.starts_with("upstream_reset_after_response_started");
         measured.request_bytes = entry("request_bytes").parse().ok();
         measured.response_bytes = entry("response_bytes").parse().ok();
         let headers = entry("headers").split_whitespace();

@@ -1,12 +1,12 @@
 //! Settles a request by its response, for routes with `reserve`, `measure` or `charge_on`.
 
 use crate::rare_warning::RareWarning;
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, StatusCode, header};
 use std::time::{Duration, Instant};
 use tollgate_core::catalog::model::QUOTA_MAX;
 use tollgate_core::ids::Units;
 use tollgate_core::routes::{Measure, Route};
-use tollgate_edge::InFlight;
+use tollgate_edge::{Admission, InFlight, Interim, Reason};
 
 /// A gRPC call has the HTTP status 200 even if it fails, and gives its result in this header or trailer.
 const GRPC_STATUS: &str = "grpc-status";
@@ -17,6 +17,8 @@ static NOT_MEASURED: RareWarning = RareWarning::new();
 pub(crate) struct Running {
     held: InFlight,
     began: Instant,
+    /// The request's duration, if that has stopped before it is settled.
+    lasted: Option<Duration>,
 }
 
 /// What an adapter saw of a request and its response.
@@ -26,6 +28,10 @@ pub(crate) struct Measured {
     pub(crate) status: Option<StatusCode>,
     /// True if the upstream failed, possibly after it had sent a status.
     pub(crate) has_failed: bool,
+    /// True if the request was ended on the client's side before anything had failed.
+    is_broken_off: bool,
+    /// True if the response has announced a measured trailer.
+    expects_trailer: bool,
     pub(crate) request_bytes: Option<Units>,
     pub(crate) response_bytes: Option<Units>,
     /// The numbers in response headers and trailers, in the order of their arrival.
@@ -44,6 +50,21 @@ impl Measured {
             .extend(number.map(|number| (name.to_owned(), number)));
     }
 
+    /// Notes that the request was ended on the client's side. Failures that follow are the result of that.
+    pub(crate) fn note_broken_off(&mut self) {
+        let outcome = self.outcome();
+        self.is_broken_off |= !outcome.is_client_error() && !outcome.is_server_error();
+    }
+
+    fn units(&self, measure: &Measure, duration: Duration) -> Option<Units> {
+        match measure {
+            Measure::Header(name) => self.number(name),
+            Measure::RequestBytes => self.request_bytes,
+            Measure::ResponseBytes => self.response_bytes,
+            Measure::DurationMs => Units::try_from(duration.as_millis()).ok(),
+        }
+    }
+
     fn number(&self, name: &str) -> Option<Units> {
         let last = self.numbers.iter().rfind(|(found, _)| found == name);
         last.map(|(_, number)| *number)
@@ -51,6 +72,9 @@ impl Measured {
 
     /// The status that decides whether the request is charged.
     fn outcome(&self) -> StatusCode {
+        if self.is_broken_off {
+            return StatusCode::OK;
+        }
         if self.has_failed || self.number(GRPC_STATUS).is_some_and(|code| code != 0) {
             return StatusCode::BAD_GATEWAY;
         }
@@ -62,11 +86,24 @@ impl Measured {
 impl Running {
     pub(crate) fn new(held: InFlight) -> Self {
         let began = Instant::now();
-        Self { held, began }
+        Self {
+            held,
+            began,
+            lasted: None,
+        }
     }
 
     pub(crate) fn age(&self) -> Duration {
         self.began.elapsed()
+    }
+
+    /// Ends the time that `duration_ms` measures.
+    pub(crate) fn stop_clock(&mut self) {
+        self.lasted = Some(self.duration());
+    }
+
+    fn duration(&self) -> Duration {
+        self.lasted.unwrap_or_else(|| self.age())
     }
 
     pub(crate) fn release_permits(&mut self) {
@@ -81,13 +118,25 @@ impl Running {
 
     /// The names of the response headers and trailers that the settlement depends on.
     pub(crate) fn headers(&self) -> impl Iterator<Item = &str> {
-        self.settled_route().into_iter().flat_map(|route| {
-            let measured = route.measure.values().filter_map(|measure| match measure {
+        let status = self.settled_route().map(|_| GRPC_STATUS);
+        self.measured_headers().chain(status)
+    }
+
+    fn measured_headers(&self) -> impl Iterator<Item = &str> {
+        let route = self.settled_route().into_iter();
+        route
+            .flat_map(|route| route.measure.values())
+            .filter_map(|measure| match measure {
                 Measure::Header(name) => Some(name.as_str()),
                 _ => None,
-            });
-            measured.chain([GRPC_STATUS])
-        })
+            })
+    }
+
+    /// True if the rest of the response may bring a measured header or trailer that is charged.
+    pub(crate) fn awaits_usage(&self, measured: &Measured) -> bool {
+        let is_charged = |route: &Route| route.charge_on.charges(measured.outcome().as_u16());
+        let is_awaited = |name| measured.expects_trailer || measured.number(name).is_none();
+        self.settled_route().is_some_and(is_charged) && self.measured_headers().any(is_awaited)
     }
 
     /// Notes those of a response's headers or trailers that the settlement depends on.
@@ -98,19 +147,36 @@ impl Running {
                 into.note(name, value.to_str().unwrap_or_default().trim());
             }
         }
+        into.expects_trailer = self.measured_headers().any(|name| {
+            let lines = headers.get_all(header::TRAILER).iter();
+            let mut announced = lines.flat_map(|line| line.to_str().unwrap_or_default().split(','));
+            announced.any(|trailer| trailer.trim().eq_ignore_ascii_case(name))
+        });
+    }
+
+    /// Measures the request while it runs. See [`InFlight::interim`].
+    pub(crate) fn interim(
+        &mut self,
+        admission: &Admission,
+        measured: &Measured,
+    ) -> Option<Interim> {
+        let status = measured.status.map(|_| measured.outcome().as_u16());
+        let duration = self.duration();
+        let read = |_: &_, measure: &_| measured.units(measure, duration);
+        self.held.interim(admission, status, read)
+    }
+
+    /// See [`InFlight::advance`].
+    pub(crate) fn advance(&mut self, interim: Interim, settles: bool) -> Option<Reason> {
+        self.held.advance(interim, settles)
     }
 
     /// Ends the request. A meter that could not be measured counts what was reserved.
     pub(crate) fn finish(self, measured: &Measured) {
         let route = self.held.route().cloned();
-        let duration_ms = Units::try_from(self.age().as_millis()).ok();
+        let duration = self.duration();
         self.held.finish(measured.outcome().as_u16(), |meter, measure| {
-            let units = match measure {
-                Measure::Header(name) => measured.number(name),
-                Measure::RequestBytes => measured.request_bytes,
-                Measure::ResponseBytes => measured.response_bytes,
-                Measure::DurationMs => duration_ms,
-            };
+            let units = measured.units(measure, duration);
             if units.is_none() && measured.status.is_some() && NOT_MEASURED.is_due() {
                 tracing::warn!(
                     route = route.as_ref().map(|route| route.id.as_str()),

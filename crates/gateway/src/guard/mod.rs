@@ -19,7 +19,7 @@ pub use abuse::PenaltyBoxConfig;
 pub(crate) use abuse::{AbuseGuard, MANY_NETWORKS_DEFAULT};
 pub(crate) use client_address::parse as parse_address;
 pub(crate) use measure::{Measured, Running};
-pub(crate) use reply::Reply;
+pub(crate) use reply::{Reply, ended};
 pub(crate) use request::Described;
 
 use crate::auth::signature;

@@ -29,6 +29,17 @@ pub(crate) enum Reply {
     Refuse(Problem),
 }
 
+/// The answer to a request that was allowed, and was ended for `reason` before its response began.
+pub(crate) fn ended(reason: Reason) -> Problem {
+    let forbidden = (StatusCode::FORBIDDEN, "about:blank", "Forbidden");
+    let (status, kind, title) = class(reason).unwrap_or(forbidden);
+    let detail = format!("The request was ended during its upload, for the reason {reason}.");
+    let mut problem = Problem::new(status, kind, title, detail).with("reason", reason.as_str());
+    let headers = problem.headers_mut();
+    headers.insert(REASON, HeaderValue::from_static(reason.as_str()));
+    problem
+}
+
 impl HeaderRules {
     /// Turns a decision into what the upstream and the client are told.
     pub(crate) fn reply(&self, decision: &Decision, request: &Described<'_>) -> Reply {

@@ -2,9 +2,11 @@
 
 mod body;
 mod extensions;
+mod hang_up;
 mod permit;
 mod signed_body;
 mod upload;
+mod watchdog;
 
 pub use body::GuardedBody;
 pub use extensions::{Attributes, Caller, EndUser};
@@ -13,19 +15,23 @@ pub use permit::Permit;
 use crate::auth::Authenticator;
 use crate::auth::oauth::OAuthConfig;
 use crate::auth::signature::{BodyAccess, ContentDigest, Transport};
+use crate::config::{HANG_UP_WAIT, check_duration};
 use crate::guard::{AbuseGuard, HeaderRules, PenaltyBoxConfig, Reply, SettingError};
 use crate::problem::Problem;
 use axum::extract::{ConnectInfo, OriginalUri};
+use body::Ending;
 use http::request::Parts;
 use http::{Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tollgate_edge::{Edge, InFlight};
+use std::time::Duration;
+use tollgate_edge::{Admission, Edge};
 #[cfg(feature = "tonic")]
 use tonic::{Code, transport::server::TcpConnectInfo};
 use tower::{Layer, Service};
+use watchdog::Watchdog;
 
 /// Checks every request with an [`Edge`] before the inner service sees it.
 ///
@@ -33,6 +39,10 @@ use tower::{Layer, Service};
 /// An allowed request reaches the service without its credential, and with a [`Caller`] extension and
 /// the `X-Tollgate-*` headers. Its concurrency permits are held until the response body ends. A route
 /// with `reserve`, `measure` or `charge_on` is settled at that moment.
+///
+/// A streamed response or upload is ended within two seconds when its caller is no longer accepted, or a
+/// quota on its bytes or time is used up. Such usage is settled every few seconds. A handler that upgrades
+/// its connection learns of the end from [`Permit::ended`].
 ///
 /// The body of a signed request is checked against its `Content-Digest` as the service reads it. That
 /// needs the body type of axum or tonic. With another type, a signed request that has a body is refused.
@@ -55,6 +65,8 @@ pub struct TollgateLayer {
     abuse: AbuseGuard,
     rules: HeaderRules,
     authenticator: Arc<Authenticator>,
+    hang_up_wait: Duration,
+    watchdog: Arc<Watchdog>,
 }
 
 /// A service guarded by [`TollgateLayer`].
@@ -67,7 +79,8 @@ pub struct Tollgate<S> {
 /// What is left to do for a request that was allowed.
 struct Admitted {
     response_headers: HeaderMap,
-    in_flight: Option<InFlight>,
+    /// This is `None` on a public route.
+    permit: Option<Permit>,
     /// What the body must hash to, if the request is signed and has one.
     digest: Option<ContentDigest>,
 }
@@ -77,6 +90,8 @@ impl TollgateLayer {
     #[must_use]
     pub fn new(edge: Edge) -> Self {
         Self {
+            watchdog: Watchdog::new(edge.clone()),
+            hang_up_wait: HANG_UP_WAIT,
             edge,
             abuse: AbuseGuard::default(),
             rules: HeaderRules::default(),
@@ -121,6 +136,17 @@ impl TollgateLayer {
     /// Returns [`SettingError`] if the number is 1 or above 1,000.
     pub fn with_many_networks_threshold(mut self, networks: u32) -> Result<Self, SettingError> {
         self.abuse.set_many_networks_threshold(networks)?;
+        Ok(self)
+    }
+
+    /// Sets how long a handler and its response go on after the client has hung up, on a route whose
+    /// measured header or trailer has not arrived yet. The default is 5 s, and zero turns this off.
+    ///
+    /// # Errors
+    /// Returns [`SettingError`] if the time is longer than 24 hours.
+    pub fn with_hang_up_wait(mut self, wait: Duration) -> Result<Self, SettingError> {
+        check_duration("hang_up_wait", wait, Duration::ZERO)?;
+        self.hang_up_wait = wait;
         Ok(self)
     }
 
@@ -171,6 +197,8 @@ impl TollgateLayer {
         let screened = self.abuse.screen(&self.edge, request.request());
         let (decision, in_flight) = self.edge.on(&screened.request()).begin().await;
         let decision = screened.finish(decision);
+        let permit = Admission::new(&screened.request(), &decision)
+            .map(|admission| Permit::new(admission, in_flight, self.hang_up_wait));
         let (upstream, client) = match self.rules.reply(&decision, &request) {
             Reply::Allow { upstream, client } => (upstream, client),
             Reply::Refuse(problem) => return Err(problem),
@@ -184,7 +212,7 @@ impl TollgateLayer {
         }
         Ok(Admitted {
             response_headers: client,
-            in_flight,
+            permit,
             digest,
         })
     }
@@ -224,7 +252,7 @@ where
             let access = signed_body::access(&head, &body);
             let Admitted {
                 response_headers,
-                in_flight,
+                permit,
                 digest,
             } = match layer.admit(&mut head, access).await {
                 Ok(admitted) => admitted,
@@ -232,33 +260,40 @@ where
                     return Ok(refusal(problem, grpc_type(&head)).map(GuardedBody::refused));
                 }
             };
-            let verifying =
-                digest.map(|digest| (signed_body::verify(&mut body, digest), grpc_type(&head)));
-            let permit = in_flight.map(|held| Permit::new(held, &head.headers, &mut body));
+            let grpc = grpc_type(&head);
+            let mismatch = digest.map(|digest| signed_body::verify(&mut body, digest));
             if let Some(permit) = &permit {
+                upload::observe(&mut body, &head.headers, permit);
+                layer.watchdog.add(permit);
                 head.extensions.insert(permit.clone());
             }
-            let answered = inner.call(Request::from_parts(head, body)).await;
-            // Whatever the service made of a wrong body, the client is told the cause.
-            if let Some((mismatch, grpc)) = verifying
-                && let Some(problem) = mismatch.problem()
-            {
-                if let Some(permit) = &permit {
-                    permit.note_status(StatusCode::BAD_REQUEST);
+            let answering = inner.call(Request::from_parts(head, body));
+            let answered = match &permit {
+                None => answering.await,
+                Some(permit) => {
+                    match hang_up::answer::<S, _>(answering, permit, Permit::note_answer).await {
+                        Ok(answered) => answered,
+                        Err(reason) => {
+                            let problem = crate::guard::ended(reason);
+                            return Ok(refusal(problem, grpc).map(GuardedBody::refused));
+                        }
+                    }
                 }
-                return Ok(refusal(problem, grpc).map(GuardedBody::refused));
+            };
+            if let Some(permit) = &permit {
+                permit.note_answer(&answered);
             }
-            match (&permit, &answered) {
-                (Some(permit), Ok(response)) => {
-                    permit.note_status(response.status());
-                    permit.note_headers(response.headers());
-                }
-                (Some(permit), Err(_)) => permit.note_failure(),
-                (None, _) => {}
+            // Whatever the service made of a wrong body, the client is told the cause.
+            if let Some(problem) = mismatch.and_then(|mismatch| mismatch.problem()) {
+                return Ok(refusal(problem, grpc).map(GuardedBody::refused));
             }
             let mut response = answered?;
             response.headers_mut().extend(response_headers);
-            Ok(response.map(|body| GuardedBody::allowed(body, permit)))
+            if let Some(permit) = &permit {
+                hang_up::read_on::<S, _>(&mut response, permit);
+            }
+            let ending = Ending::of(grpc.as_ref(), body::failing::<S, Request<In>>);
+            Ok(response.map(|body| GuardedBody::allowed(body, permit, ending)))
         })
     }
 }

@@ -1,114 +1,253 @@
-//! [`Permit`]: what a request holds while it runs, and what is measured meanwhile.
+//! [`Permit`]: what a request holds while it runs, what is measured meanwhile, and whether it must end.
 
-use super::upload::{self, Uploaded};
 use crate::guard::{Measured, Running};
-use http::{HeaderMap, StatusCode, header};
-use std::any::Any;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use bytes::Bytes;
+use http::{HeaderMap, Response};
+use http_body::Frame;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Waker};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 use tollgate_core::ids::Units;
-use tollgate_edge::InFlight;
+use tollgate_edge::{Admission, Edge, InFlight, Interim, Reason};
 
-/// The concurrency permits and reserved units of a request. The layer adds it if there are any.
+/// A request's right to run, with its concurrency permits and reserved units. The layer adds it to every
+/// request that has a caller.
 ///
-/// The request is settled, and its permits are released, when the response body has ended and every
-/// clone is dropped. Keep a clone for work that outlives the response, such as a WebSocket.
+/// The request is settled, and its permits are released, when its bodies have ended and every clone is
+/// dropped. Keep a clone for work that outlives the response, such as a WebSocket, and stop that work when
+/// [`Permit::ended`] completes.
 #[derive(Clone)]
 pub struct Permit(Arc<Held>);
 
+/// A reference to a [`Permit`] that does not keep its request from being settled.
+pub(super) struct WeakPermit(Weak<Held>);
+
 struct Held {
-    /// This is `None` only while it is dropped.
+    admission: Admission,
+    hang_up_wait: Duration,
+    state: Mutex<State>,
+    ended: Notify,
+}
+
+/// The two halves of a request. They may run in different tasks.
+#[derive(Clone, Copy)]
+pub(super) enum Half {
+    Upload,
+    Response,
+}
+
+#[derive(Default)]
+struct State {
     running: Option<Running>,
-    measured: Mutex<Measured>,
-    /// This is `None` if the request's body is not observed.
-    uploaded: Option<Arc<Uploaded>>,
+    measured: Measured,
+    is_uploading: bool,
+    responded_at: Option<Instant>,
+    hung_up_at: Option<Instant>,
+    /// Why the request must end, once it must.
+    ended: Option<Reason>,
+    /// The task that waits in each [`Half`].
+    wakers: [Option<Waker>; 2],
 }
 
 impl Permit {
-    /// Begins to measure a request with these headers and this body.
-    pub(super) fn new(held: InFlight, headers: &HeaderMap, body: &mut dyn Any) -> Self {
-        let running = Running::new(held);
-        let uploaded = running.settled_route().and_then(|_| upload::observe(body));
-        let mut measured = Measured::default();
-        measured.response_bytes = Some(0);
-        measured.request_bytes = match uploaded {
-            Some(_) => Some(0),
-            None => content_length(headers),
+    pub(super) fn new(
+        admission: Admission,
+        held: Option<InFlight>,
+        hang_up_wait: Duration,
+    ) -> Self {
+        let mut state = State {
+            running: held.map(Running::new),
+            ..State::default()
         };
+        state.measured.request_bytes = Some(0);
+        state.measured.response_bytes = Some(0);
         Self(Arc::new(Held {
-            running: Some(running),
-            measured: Mutex::new(measured),
-            uploaded,
+            admission,
+            hang_up_wait,
+            state: Mutex::new(state),
+            ended: Notify::new(),
         }))
     }
 
-    fn measured(&self) -> MutexGuard<'_, Measured> {
-        self.0
-            .measured
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// True if trailers of the response can change what the request costs.
-    pub(crate) fn reads_trailers(&self) -> bool {
-        self.0
-            .running
-            .iter()
-            .flat_map(Running::headers)
-            .next()
-            .is_some()
-    }
-
-    pub(super) fn note_status(&self, status: StatusCode) {
-        self.measured().status = Some(status);
-    }
-
-    /// Notes the headers or the trailers of the response.
-    pub(super) fn note_headers(&self, headers: &HeaderMap) {
-        if let Some(running) = &self.0.running {
-            running.read(headers, &mut self.measured());
+    /// Completes when the request must end, and says why: its caller is no longer accepted, or a quota on
+    /// its bytes or time is used up.
+    ///
+    /// The layer ends the bodies of a request by itself. It cannot reach a connection that your handler has
+    /// upgraded, so close a WebSocket when this completes.
+    pub async fn ended(&self) -> Reason {
+        loop {
+            let notified = self.0.ended.notified();
+            if let Some(reason) = self.state().ended {
+                return reason;
+            }
+            notified.await;
         }
-    }
-
-    /// Notes that the service failed. That is not its fault if the client broke off the request's body.
-    pub(super) fn note_failure(&self) {
-        let uploaded = self.0.uploaded.as_ref();
-        self.measured().has_failed = !uploaded.is_some_and(|uploaded| uploaded.is_broken());
     }
 
     /// Counts bytes that the client sent outside the request's body, such as on a WebSocket.
     pub fn count_request_bytes(&self, bytes: usize) {
-        add(&mut self.measured().request_bytes, bytes as Units);
+        add(&mut self.state().measured.request_bytes, bytes);
     }
 
     /// Counts bytes that the client is sent. The layer counts the response's body by itself.
     pub fn count_response_bytes(&self, bytes: usize) {
-        add(&mut self.measured().response_bytes, bytes as Units);
+        add(&mut self.state().measured.response_bytes, bytes);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn downgrade(&self) -> WeakPermit {
+        WeakPermit(Arc::downgrade(&self.0))
+    }
+
+    /// True if the request's cost depends on its response or its trailers.
+    pub(crate) fn is_settled_later(&self) -> bool {
+        let state = self.state();
+        state
+            .running
+            .as_ref()
+            .and_then(Running::settled_route)
+            .is_some()
+    }
+
+    /// How long to read the response after a hang-up, or `None` if it has no usage left to tell.
+    pub(crate) fn hang_up_wait(&self) -> Option<Duration> {
+        let (state, wait) = (self.state(), self.0.hang_up_wait);
+        (!wait.is_zero() && state.running.as_ref()?.awaits_usage(&state.measured)).then_some(wait)
+    }
+
+    pub(super) fn set_uploading(&self, is_uploading: bool) {
+        self.state().is_uploading = is_uploading;
+    }
+
+    /// Notes the length of a request's body that cannot be counted as it is read.
+    pub(super) fn assume_request_bytes(&self, bytes: Option<Units>) {
+        self.state().measured.request_bytes = bytes;
+    }
+
+    /// Notes that the client broke or stalled its request, so that a later failure is not the API's.
+    pub(crate) fn note_broken_off(&self) {
+        self.state().measured.note_broken_off();
+    }
+
+    /// Notes that the client gets nothing more from the API, so that time and response bytes stop
+    /// counting. Returns when that was first noted.
+    pub(crate) fn note_hang_up(&self) -> Instant {
+        let state = &mut *self.state();
+        if let Some(running) = &mut state.running {
+            running.stop_clock();
+        }
+        *state.hung_up_at.get_or_insert_with(Instant::now)
+    }
+
+    /// Notes the head of the response, or that the service failed.
+    pub(super) fn note_answer<B, E>(&self, answer: &Result<Response<B>, E>) {
+        let mut state = self.state();
+        let Ok(response) = answer else {
+            state.measured.has_failed = true;
+            return;
+        };
+        state.responded_at = Some(Instant::now());
+        state.measured.status = Some(response.status());
+        state.read(response.headers());
+    }
+
+    /// Notes a part of the response's body.
+    pub(super) fn note_frame<E>(&self, frame: &Result<Frame<Bytes>, E>) {
+        let mut state = self.state();
+        match frame.as_ref().map(|it| (it.data_ref(), it.trailers_ref())) {
+            Ok((Some(data), _)) if state.hung_up_at.is_none() => {
+                add(&mut state.measured.response_bytes, data.len());
+            }
+            Ok((_, Some(trailers))) => state.read(trailers),
+            Ok(_) => {}
+            Err(_) => state.measured.has_failed = true,
+        }
+    }
+
+    /// Why the request must end. If it need not, the task is woken once it must.
+    pub(super) fn poll_ended(&self, half: Half, context: &Context<'_>) -> Option<Reason> {
+        let mut state = self.state();
+        match &mut state.wakers[half as usize] {
+            Some(waker) => waker.clone_from(context.waker()),
+            empty => *empty = Some(context.waker().clone()),
+        }
+        state.ended
+    }
+
+    /// Ends the request if it is a stream, which means that its upload is incomplete or that its response
+    /// began at least `long` ago. Any other request was admitted as a whole, and gets its answer.
+    pub(super) fn end_stream(&self, reason: Reason, long: Duration) {
+        let mut state = self.state();
+        let is_stream =
+            state.is_uploading || state.responded_at.is_some_and(|at| at.elapsed() >= long);
+        if !is_stream || state.ended.is_some() {
+            return;
+        }
+        state.ended = Some(reason);
+        state.measured.note_broken_off();
+        let wakers = std::mem::take(&mut state.wakers);
+        drop(state);
+        wakers.into_iter().flatten().for_each(Waker::wake);
+        self.0.ended.notify_waiters();
+    }
+
+    pub(super) fn responded_at(&self) -> Option<Instant> {
+        self.state().responded_at
+    }
+
+    /// See [`Edge::refusal_of`].
+    pub(super) fn refusal(&self, edge: &Edge) -> Option<Reason> {
+        edge.refusal_of(&self.0.admission)
+    }
+
+    /// See [`InFlight::interim`].
+    pub(super) fn interim(&self) -> Option<Interim> {
+        let state = &mut *self.state();
+        let running = state.running.as_mut()?;
+        running.interim(&self.0.admission, &state.measured)
+    }
+
+    /// See [`InFlight::advance`].
+    pub(super) fn advance(&self, interim: Interim, settles: bool) -> Option<Reason> {
+        self.state().running.as_mut()?.advance(interim, settles)
+    }
+}
+
+impl WeakPermit {
+    pub(super) fn upgrade(&self) -> Option<Permit> {
+        self.0.upgrade().map(Permit)
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+}
+
+impl State {
+    /// Notes the headers or the trailers of the response.
+    fn read(&mut self, headers: &HeaderMap) {
+        if let Some(running) = &self.running {
+            running.read(headers, &mut self.measured);
+        }
     }
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let measured = self
-            .measured
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner);
-        if let Some(uploaded) = &self.uploaded {
-            add(&mut measured.request_bytes, uploaded.bytes());
-        }
+        let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
         // A handler that panics has failed.
-        measured.has_failed |= std::thread::panicking();
-        if let Some(running) = self.running.take() {
-            running.finish(measured);
+        state.measured.has_failed |= std::thread::panicking();
+        if let Some(running) = state.running.take() {
+            running.finish(&state.measured);
         }
     }
 }
 
-fn add(count: &mut Option<Units>, bytes: Units) {
-    *count = Some(count.unwrap_or_default().saturating_add(bytes));
-}
-
-fn content_length(headers: &HeaderMap) -> Option<Units> {
-    let length = headers.get(header::CONTENT_LENGTH)?.to_str().ok()?;
-    let is_chunked = headers.contains_key(header::TRANSFER_ENCODING);
-    length.parse().ok().filter(|_| !is_chunked)
+fn add(count: &mut Option<Units>, bytes: usize) {
+    *count = Some(count.unwrap_or_default().saturating_add(bytes as Units));
 }

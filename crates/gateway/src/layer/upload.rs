@@ -1,81 +1,100 @@
-//! Counts the bytes of a request's body without changing its type.
+//! Counts the bytes of a request's body, and ends it with its request, without changing its type.
 
+use super::permit::{Half, Permit};
+use axum::BoxError;
 use bytes::Bytes;
+use http::{HeaderMap, header};
 use http_body::{Body, Frame, SizeHint};
 use std::any::Any;
 use std::mem::take;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
+use tollgate_core::ids::Units;
 
-/// How much of a request's body the service has read.
-#[derive(Default)]
-pub(super) struct Uploaded {
-    bytes: AtomicU64,
-    is_broken: AtomicBool,
-}
+/// A body that is known to be no longer than this is not a stream, so it is observed only to be measured.
+const SHORT_BYTES_MAX: u64 = 64 * 1024;
 
-impl Uploaded {
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
-    }
-
-    /// True if the body ended in an error, such as a client that hung up.
-    pub(super) fn is_broken(&self) -> bool {
-        self.is_broken.load(Ordering::Relaxed)
-    }
-}
-
-/// Starts to observe a body of axum or tonic. Other types cannot wrap a body, so they give `None`.
-pub(super) fn observe(body: &mut dyn Any) -> Option<Arc<Uploaded>> {
-    let shared = Arc::<Uploaded>::default();
-    let uploaded = shared.clone();
-    if let Some(body) = body.downcast_mut::<axum::body::Body>() {
-        let body_before = take(body);
-        *body = axum::body::Body::new(Observed {
-            body: body_before,
-            uploaded,
-        });
-        return Some(shared);
-    }
+/// Starts to observe a body of axum or tonic. Other types cannot wrap a body, so their `Content-Length`
+/// counts.
+pub(super) fn observe(body: &mut dyn Any, headers: &HeaderMap, permit: &Permit) {
     #[cfg(feature = "tonic")]
     if let Some(body) = body.downcast_mut::<tonic::body::Body>() {
-        let body_before = take(body);
-        *body = tonic::body::Body::new(Observed {
-            body: body_before,
-            uploaded,
-        });
-        return Some(shared);
+        return Observed::wrap(body, permit, tonic::body::Body::new);
     }
-    None
+    if let Some(body) = body.downcast_mut::<axum::body::Body>() {
+        Observed::wrap(body, permit, axum::body::Body::new);
+    } else {
+        permit.assume_request_bytes(content_length(headers));
+    }
+}
+
+fn content_length(headers: &HeaderMap) -> Option<Units> {
+    let length = headers.get(header::CONTENT_LENGTH)?.to_str().ok()?;
+    let is_chunked = headers.contains_key(header::TRANSFER_ENCODING);
+    length.parse().ok().filter(|_| !is_chunked)
 }
 
 struct Observed<B> {
     body: B,
-    uploaded: Arc<Uploaded>,
+    /// It is held until the body ends, because an API may go on reading after it has answered.
+    permit: Option<Permit>,
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for Observed<B> {
+impl<B: Body + Default> Observed<B> {
+    fn wrap(body: &mut B, permit: &Permit, erase: fn(Self) -> B) {
+        let length = body.size_hint().upper();
+        let is_short = length.is_some_and(|bytes| bytes <= SHORT_BYTES_MAX);
+        if body.is_end_stream() || (is_short && !permit.is_settled_later()) {
+            return;
+        }
+        permit.set_uploading(true);
+        *body = erase(Self {
+            body: take(body),
+            permit: Some(permit.clone()),
+        });
+    }
+}
+
+impl<B> Observed<B> {
+    fn finish(&mut self) {
+        if let Some(permit) = self.permit.take() {
+            permit.set_uploading(false);
+        }
+    }
+}
+
+impl<B> Drop for Observed<B> {
+    fn drop(&mut self) {
+        self.finish();
+    }
+}
+
+impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Default + Unpin> Body for Observed<B> {
     type Data = Bytes;
-    type Error = B::Error;
+    type Error = BoxError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let Self { body, permit } = &mut *self;
+        let Some(permit) = permit else {
+            return Pin::new(body).poll_frame(context).map_err(Into::into);
+        };
+        // The permit is kept, so that every further read fails too.
+        if let Some(reason) = permit.poll_ended(Half::Upload, context) {
+            return Poll::Ready(Some(Err(super::body::ended(reason))));
+        }
+        let frame = ready!(Pin::new(&mut *body).poll_frame(context));
         match &frame {
-            Some(Ok(frame)) => {
-                let bytes = frame.data_ref().map_or(0, Bytes::len);
-                self.uploaded
-                    .bytes
-                    .fetch_add(bytes as u64, Ordering::Relaxed);
-            }
-            Some(Err(_)) => self.uploaded.is_broken.store(true, Ordering::Relaxed),
+            Some(Ok(frame)) => permit.count_request_bytes(frame.data_ref().map_or(0, Bytes::len)),
+            Some(Err(_)) => permit.note_broken_off(),
             None => {}
         }
-        Poll::Ready(frame)
+        if !matches!(&frame, Some(Ok(frame)) if frame.is_data()) || body.is_end_stream() {
+            self.finish();
+        }
+        Poll::Ready(frame).map_err(Into::into)
     }
 
     fn is_end_stream(&self) -> bool {

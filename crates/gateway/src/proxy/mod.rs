@@ -70,7 +70,7 @@ impl Proxy {
             warning: RareWarning::new(),
         });
         Ok(Self {
-            layer: layer.clone(),
+            layer: layer.clone().with_hang_up_wait(config.hang_up_wait)?,
             upstream,
             tunnels,
         })
@@ -165,11 +165,20 @@ impl Upstream {
         }
         if websocket.is_some() {
             headers::set_websocket(outgoing);
-        } else if permit.as_ref().is_some_and(Permit::reads_trailers) {
+        } else if permit.as_ref().is_some_and(Permit::is_settled_later) {
             headers::accept_trailers(outgoing);
         }
 
-        let (upload, mut progress) = Upload::new(body);
+        let hang_up_wait = permit.as_ref().and_then(Permit::hang_up_wait);
+        let (upload, mut progress) = Upload::new(body, hang_up_wait);
+        // The upstream may have begun its work, so such an answer must not make the request free.
+        let blame_client = |problem| {
+            if let Some(permit) = &permit {
+                permit.note_broken_off();
+                permit.note_hang_up();
+            }
+            problem
+        };
         let answered = tokio::select! {
             answered = self.client.request(Request::from_parts(head, upload)) => Some(answered),
             () = progress.stalled(self.config.upstream_timeout) => None,
@@ -177,16 +186,15 @@ impl Upstream {
         let mut response = match (answered, progress.waiting_for()) {
             (Some(Ok(response)), _) => response,
             (Some(Err(error)), _) if causes(&error).any(|cause| cause.is::<axum::Error>()) => {
-                return Err(Problem::body_broken());
+                return Err(blame_client(Problem::body_broken()));
             }
             (Some(Err(error)), _) => {
                 let causes: Vec<String> = causes(&error).map(ToString::to_string).collect();
                 return Err(self.bad_gateway(&causes.join(": ")));
             }
             (None, Side::Client) => {
-                return Err(Problem::body_too_slow(
-                    self.config.upstream_timeout.as_secs(),
-                ));
+                let seconds = self.config.upstream_timeout.as_secs();
+                return Err(blame_client(Problem::body_too_slow(seconds)));
             }
             (None, Side::Upstream) => return Err(self.gateway_timeout()),
         };

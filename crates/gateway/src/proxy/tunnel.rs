@@ -9,13 +9,20 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 
-/// Copies a WebSocket's bytes in both directions, and holds its permit until it closes.
+/// Copies a WebSocket's bytes in both directions, and holds its permit until it closes or must end.
 pub(super) async fn run(
     client: OnUpgrade,
     upstream: OnUpgrade,
     permit: Option<Permit>,
     mut stopped: watch::Receiver<()>,
 ) {
+    let watched = permit.clone();
+    let ended = async {
+        match &watched {
+            Some(permit) => permit.ended().await,
+            None => std::future::pending().await,
+        }
+    };
     let copied = async {
         if let Ok((client, upstream)) = tokio::try_join!(client, upstream) {
             let socket = TokioIo::new(client);
@@ -26,6 +33,7 @@ pub(super) async fn run(
     };
     tokio::select! {
         () = copied => {}
+        _ = ended => {}
         _ = stopped.changed() => {}
     }
 }

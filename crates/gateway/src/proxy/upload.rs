@@ -2,14 +2,18 @@
 //!
 //! A large upload may take any time as long as it moves. When it stands still, the client gets a 408 if
 //! it is the one that sends nothing, and a 504 if the upstream is the one that does not read or answer.
+//!
+//! An error in the body closes the connection to the upstream, and its response is lost. If that response
+//! is needed for its usage, the error is held back for `hang_up_wait`.
 
 use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Sleep;
 
 /// The side that the proxy is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,15 +26,23 @@ pub(super) enum Side {
 pub(super) struct Upload {
     body: Body,
     progress: watch::Sender<Side>,
+    hang_up_wait: Option<Duration>,
+    held_back: Option<(axum::Error, Pin<Box<Sleep>>)>,
 }
 
 /// Observes an [`Upload`].
 pub(super) struct Progress(watch::Receiver<Side>);
 
 impl Upload {
-    pub(super) fn new(body: Body) -> (Self, Progress) {
+    pub(super) fn new(body: Body, hang_up_wait: Option<Duration>) -> (Self, Progress) {
         let (progress, observer) = watch::channel(Side::Upstream);
-        (Self { body, progress }, Progress(observer))
+        let upload = Self {
+            body,
+            progress,
+            hang_up_wait,
+            held_back: None,
+        };
+        (upload, Progress(observer))
     }
 }
 
@@ -63,6 +75,10 @@ impl http_body::Body for Upload {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if let Some((_, wait)) = &mut self.held_back {
+            ready!(wait.as_mut().poll(context));
+            return Poll::Ready(self.held_back.take().map(|(error, _)| Err(error)));
+        }
         let polled = match Pin::new(&mut self.body).poll_frame(context) {
             // Trailers end the body. They are dropped, since they could carry forged identity headers.
             Poll::Ready(Some(Ok(frame))) if frame.is_trailers() => Poll::Ready(None),
@@ -76,11 +92,19 @@ impl http_body::Body for Upload {
             *waiting_for = side;
             polled.is_ready()
         });
-        polled
+        match (polled, self.hang_up_wait) {
+            (Poll::Ready(Some(Err(error))), Some(wait)) => {
+                self.held_back = Some((error, Box::pin(tokio::time::sleep(wait))));
+                // This also releases the request's permit, which must not wait for the timer.
+                self.body = Body::empty();
+                self.poll_frame(context)
+            }
+            (polled, _) => polled,
+        }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.held_back.is_none() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {

@@ -4,3 +4,4 @@
 
 mod adapters;
 mod http_api;
+mod streams;

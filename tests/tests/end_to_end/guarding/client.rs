@@ -3,7 +3,7 @@
 use crate::process::DEADLINE;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 
 /// A response. Header names are in lower case.
 #[derive(Debug)]
@@ -121,6 +121,11 @@ impl Connection {
     /// Reads and discards everything until the peer closes the connection.
     pub(super) fn drain(&mut self) {
         let _ = self.0.read_to_end(&mut Vec::new());
+    }
+
+    /// Closes the sending half of the connection, which a server takes as the client hanging up.
+    pub(super) fn hang_up(&mut self) {
+        self.0.get_ref().shutdown(Shutdown::Write).unwrap();
     }
 
     fn exactly(&mut self, length: usize) -> String {

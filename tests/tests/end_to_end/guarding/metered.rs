@@ -5,6 +5,8 @@
 //! | `status=N`, `tokens=TEXT` | Sets the status, and the header `x-tokens-used`. |
 //! | `trailer=TEXT` | Sends `x-tokens-used` as a trailer. |
 //! | `hold` | Waits for [`Metered::release`] before it answers. |
+//! | `late` | Waits for [`Metered::release`] after the first chunk. |
+//! | `eager` | Answers without waiting for the request's body. Otherwise a broken body gets a 400. |
 //! | `broken`, `endless` | Fails after the first chunk, or sends nothing more. |
 
 use axum::Router;
@@ -12,6 +14,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::Query;
 use axum::http::{HeaderMap, Response};
 use axum::routing::any;
+use http_body_util::BodyExt;
 use hyper::body::Frame;
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -33,7 +36,7 @@ pub(super) struct Metered {
 impl Metered {
     pub(super) fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
         let metered = self.clone();
-        let answer = move |Query(query), _: Bytes| metered.clone().answer(query);
+        let answer = move |Query(query), body: Body| metered.clone().answer(query, body);
         Router::new().route("/metered/{*rest}", any(answer))
     }
 
@@ -42,14 +45,19 @@ impl Metered {
         self.arrived.load(Ordering::SeqCst)
     }
 
-    /// Answers the requests that have arrived with `hold`.
+    /// Answers the requests that have arrived with `hold` or `late`.
     pub(super) fn release(&self) {
         self.gate.send_replace(());
     }
 
-    async fn answer(self, query: HashMap<String, String>) -> Response<Body> {
+    async fn answer(self, query: HashMap<String, String>, body: Body) -> Response<Body> {
         let mut gate = self.gate.subscribe();
         self.arrived.fetch_add(1, Ordering::SeqCst);
+        if query.contains_key("eager") {
+            tokio::spawn(body.collect());
+        } else if body.collect().await.is_err() {
+            return Response::builder().status(400).body(Body::empty()).unwrap();
+        }
         if query.contains_key("hold") {
             gate.changed().await.unwrap();
         }
@@ -59,6 +67,11 @@ impl Metered {
         }
         let [first, second] = CHUNKS.map(|chunk| Step::Send(Frame::data(chunk.into())));
         let mut steps = VecDeque::from([first, Step::Flush]);
+        if query.contains_key("late") {
+            steps.push_back(Step::Await(Box::pin(async move {
+                gate.changed().await.unwrap();
+            })));
+        }
         steps.push_back(
             match (query.contains_key("broken"), query.contains_key("endless")) {
                 (true, _) => Step::Fail,
@@ -79,6 +92,7 @@ impl Metered {
 enum Step {
     Send(Frame<Bytes>),
     Flush,
+    Await(Pin<Box<dyn Future<Output = ()> + Send>>),
     Fail,
     Stall,
 }
@@ -99,6 +113,13 @@ impl hyper::body::Body for Script {
             Some(Step::Fail) => Poll::Ready(Some(Err(io::ErrorKind::Other.into()))),
             Some(Step::Flush) => {
                 context.waker().wake_by_ref();
+                Poll::Pending
+            }
+            Some(Step::Await(mut event)) => {
+                if event.as_mut().poll(context).is_ready() {
+                    return self.poll_frame(context);
+                }
+                self.0.push_front(Step::Await(event));
                 Poll::Pending
             }
             Some(Step::Stall) => {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tollgate_gateway::Caller;
+use tollgate_gateway::{Caller, Permit};
 
 pub(super) struct Upstream {
     pub(super) address: SocketAddr,
@@ -100,10 +100,15 @@ async fn describe(State(requests): State<Arc<AtomicU64>>, request: Request) -> i
 /// Agrees to a WebSocket with the sample key of RFC 6455, and then sends every byte back.
 async fn socket(State(requests): State<Arc<AtomicU64>>, request: Request) -> impl IntoResponse {
     requests.fetch_add(1, Ordering::SeqCst);
+    // There is one only behind the layer.
+    let permit = request.extensions().get::<Permit>().cloned();
     tokio::spawn(async move {
         if let Ok(upgraded) = hyper::upgrade::on(request).await {
             let (mut from, mut to) = tokio::io::split(TokioIo::new(upgraded));
-            let _ = tokio::io::copy(&mut from, &mut to).await;
+            tokio::select! {
+                _ = tokio::io::copy(&mut from, &mut to) => {}
+                _ = async { permit.as_ref().unwrap().ended().await }, if permit.is_some() => {}
+            }
         }
     });
     (

@@ -11,6 +11,7 @@ mod sender;
 mod source;
 mod steps;
 mod toml_reader;
+mod warnings;
 
 pub(super) use records::{DEFINITIONS_BYTES_MAX, SPLIT_HINT};
 pub(super) use source::{FILE_BYTES_MAX, read_plans, read_small};

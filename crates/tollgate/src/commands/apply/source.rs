@@ -128,7 +128,8 @@ fn read_text(path: &Path) -> Result<String, String> {
 }
 
 fn show_warnings(path: &Path, file: &CatalogFile) {
-    for warning in file.warnings() {
+    let unreserved = super::warnings::unreserved_headers(file);
+    for warning in file.warnings().into_iter().chain(unreserved) {
         warn(one_line(&format!("{}: {warning}", path.display())));
     }
 }

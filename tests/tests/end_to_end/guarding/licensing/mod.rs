@@ -6,10 +6,12 @@
 )]
 
 mod api;
+mod hang_ups;
 mod identity;
 mod limits;
 mod routes;
 mod settling;
+mod streams;
 
 use super::client::{Response, bearer, request};
 use super::setup::Setup;
@@ -33,6 +35,14 @@ fn license(id: &str, more: &str) -> String {
 }
 
 impl Setup {
+    /// Makes the edges that start from now on wait for a new caller, however busy the machine is.
+    fn patient(self) -> Self {
+        let path = self.dir().join(".tollgate/edge.toml");
+        let written = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(path, format!("cold_deadline = \"1m\"\n{written}")).unwrap();
+        self
+    }
+
     fn apply(&self, catalog: &str) {
         std::fs::write(self.dir().join("change.toml"), catalog).unwrap();
         self.admin(&["apply", "-f", "change.toml", "--reason", "a test"]);
@@ -77,11 +87,18 @@ impl Setup {
 
     /// Serves the upstream behind the tower layer, with an edge inside this process.
     fn start_layer(&self, rules: HeaderRules) -> (Edge, SocketAddr) {
+        self.start_layer_with(|layer| layer.with_rules(rules))
+    }
+
+    fn start_layer_with(
+        &self,
+        configure: impl FnOnce(TollgateLayer) -> TollgateLayer,
+    ) -> (Edge, SocketAddr) {
         let runtime = &self.upstream.runtime;
         let config = EdgeConfig::parse(&self.edge_settings()).unwrap();
         let edge = runtime.block_on(Edge::connect(config)).unwrap();
         assert!(runtime.block_on(edge.ready(crate::process::DEADLINE)));
-        let layer = TollgateLayer::new(edge.clone()).with_rules(rules);
+        let layer = configure(TollgateLayer::new(edge.clone()));
         (
             edge,
             upstream::serve(runtime, self.upstream.router.clone().layer(layer)),

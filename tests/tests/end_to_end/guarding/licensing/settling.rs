@@ -8,8 +8,7 @@ use crate::process::{DEADLINE, Process, get, until};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::thread;
-use std::time::Instant;
-use tollgate_gateway::HeaderRules;
+use std::time::{Duration, Instant};
 use tollgate_ports::Ports;
 
 const CATALOG: &str = r#"
@@ -44,7 +43,7 @@ measure = { ms = "duration_ms" }
 "#;
 
 fn start() -> Setup {
-    Setup::with_catalog(&format!("{CATALOG}{}", licenses(&["large", "budget"])))
+    Setup::with_catalog(&format!("{CATALOG}{}", licenses(&["large", "budget"]))).patient()
 }
 
 /// Makes requests with a key each. Returns the keys with what they must be billed.
@@ -97,7 +96,18 @@ fn settles(setup: &Setup, front: SocketAddr) -> Vec<(String, Value)> {
         json!({"requests": 1, "up": 7, "down": CHUNKS.concat().len()}),
     ));
 
-    // A client that hangs up pays what was reserved, or for the bytes that it was sent.
+    // A client that breaks its upload has not made the request fail.
+    let (key, mut connection, arrived) = begin("chat?tokens=1", &["transfer-encoding: chunked"]);
+    connection.write("3\r\none\r\n");
+    until("the request", || {
+        (metered.arrived() > arrived).then_some(())
+    });
+    connection.write("no length\r\n");
+    connection.drain();
+    billed.push((key, tokens(4000)));
+
+    // If its usage does not follow in time, a client that hangs up pays what was reserved, or for
+    // the bytes that it was sent.
     let (key, connection, arrived) = begin("chat?hold&tokens=1", &["content-length: 0"]);
     until("the request", || {
         (metered.arrived() > arrived).then_some(())
@@ -130,13 +140,12 @@ fn settles(setup: &Setup, front: SocketAddr) -> Vec<(String, Value)> {
     let least = held.elapsed().as_millis();
     metered.release();
     connection.drain();
-    let ms = until("the duration", || {
-        setup.usage_by_key()[key_id(&key)]["ms"].as_u64()
+    // A part of it may have been settled while the request was held.
+    let ms = until("the whole duration", || {
+        let ms = setup.usage_by_key()[key_id(&key)]["ms"].as_u64();
+        ms.map(u128::from).filter(|ms| *ms >= least)
     });
-    assert!(
-        (least..=sent.elapsed().as_millis()).contains(&u128::from(ms)),
-        "{ms} is below {least}"
-    );
+    assert!(ms <= sent.elapsed().as_millis(), "{ms} is too long");
     billed
 }
 
@@ -151,7 +160,7 @@ fn is_billed(setup: &Setup, billed: &[(String, Value)]) {
 #[test]
 fn the_proxy_settles_by_the_response() {
     let mut setup = start();
-    setup.start_edge("", "");
+    setup.start_edge("", "hang_up_wait = \"100ms\"");
     let mut billed = settles(&setup, setup.proxy);
 
     let (key, mut socket) = (setup.key("large").1, Connection::open(setup.proxy));
@@ -185,7 +194,8 @@ fn the_proxy_settles_by_the_response() {
 #[test]
 fn the_layer_settles_by_the_response() {
     let setup = start();
-    let (edge, front) = setup.start_layer(HeaderRules::default());
+    let (edge, front) = setup
+        .start_layer_with(|layer| layer.with_hang_up_wait(Duration::from_millis(100)).unwrap());
     let billed = settles(&setup, front);
     assert!(
         setup
@@ -247,15 +257,15 @@ fn two_hundred_parallel_calls_through_envoy_and_two_edges_never_overspend_a_budg
     let ports = Ports::claim(2).unwrap();
     let [http, grpc] = ports.addresses().try_into().unwrap();
     let addresses = [(setup.http, setup.grpc), (http, grpc)];
-    // The deadlines are long, so that the count does not depend on how busy the machine is.
     let edges = addresses.map(|(http, grpc)| {
         let (file, settings) = (format!("edge-{}.toml", http.port()), setup.edge_section());
-        let config = format!(
-            "[http]\nlisten = \"{http}\"\n[grpc]\nlisten = \"{grpc}\"\n[edge]\ncold_deadline = \"1m\"\n{settings}"
-        );
+        let config =
+            format!("[http]\nlisten = \"{http}\"\n[grpc]\nlisten = \"{grpc}\"\n[edge]\n{settings}");
         std::fs::write(setup.dir().join(&file), config).unwrap();
         let edge = Process::start(setup.dir(), "edge", &file, &[]);
-        until("an edge", || get(&http, "/readyz").filter(|(status, _)| *status == 200));
+        until("an edge", || {
+            get(&http, "/readyz").filter(|(status, _)| *status == 200)
+        });
         edge
     });
     let both = format!(

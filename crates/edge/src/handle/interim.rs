@@ -1,0 +1,193 @@
+//! Counts the usage of a long request piece by piece, while it runs.
+//!
+//! Bytes and time only grow, so they can be counted before the request ends. Each piece belongs to the
+//! window and the plan that the caller has at that moment. A number in a header can still be replaced
+//! by a trailer, so it counts only at the end.
+
+use super::in_flight::Unsettled;
+use super::{Admission, Edge, InFlight};
+use crate::api::Reason;
+use crate::cache::Operation;
+use crate::cache::reservations::{RESERVATION_TTL_MAX, ReservationId};
+use crate::principal::{Charge, Priced, Principal, Reserved};
+use std::sync::Arc;
+use tollgate_core::account::Name;
+use tollgate_core::ids::Units;
+use tollgate_core::routes::{ChargeOn, Measure, Route};
+
+/// The status of a request that has become a WebSocket. It cannot fail any more.
+const SWITCHING_PROTOCOLS: u16 = 101;
+
+/// What a running request has used and is not counted yet. [`InFlight::interim`] creates it.
+#[must_use = "nothing is counted until it is passed to `InFlight::advance`"]
+pub struct Interim {
+    edge: Edge,
+    reservation: ReservationId,
+    principal: Arc<Principal>,
+    /// The part of the usage that can be counted now.
+    due: Charge,
+    /// The bytes and time so far, and one more unit of each, without which the request cannot go on.
+    wanted: Charge,
+}
+
+impl Interim {
+    /// Leases the units for this usage, if the edge lacks them. It is safe to drop the future.
+    pub async fn lease(&self) {
+        let (edge, id) = (&self.edge, self.reservation);
+        edge.cover(id, &self.principal, &self.wanted).await;
+    }
+}
+
+impl InFlight {
+    /// Measures a request that is still running. Await [`Interim::lease`], and then call
+    /// [`InFlight::advance`].
+    ///
+    /// `status` is that of the response, if it has begun. `read` supplies the total of each measure so
+    /// far, as in [`InFlight::finish`]. Returns `None` if there is nothing to count.
+    pub fn interim(
+        &mut self,
+        admission: &Admission,
+        status: Option<u16>,
+        read: impl FnMut(&Name, &Measure) -> Option<Units>,
+    ) -> Option<Interim> {
+        let (edge, unsettled) = (&self.edge, self.unsettled.as_mut()?);
+        let route = unsettled.priced.route.clone()?;
+        if status.is_some_and(|status| !route.charge_on.charges(status)) {
+            return None;
+        }
+        let growing = || route.measure.iter().filter(|(_, measure)| grows(measure));
+        if growing().next().is_some() {
+            let now = edge.clock.of_checks();
+            let current = admission.with_request(|request| edge.cache.principal_of(now, request));
+            if let Some(principal) = current {
+                unsettled.follow(edge, &route, principal);
+            }
+        }
+        let used = unsettled.uncounted(status.unwrap_or(200), read).ok()?;
+        let principal = unsettled.priced.principal.clone();
+        let tariff = &principal.limits.plan().tariff;
+        let is_charged = route.charge_on == ChargeOn::Always || status == Some(SWITCHING_PROTOCOLS);
+        let due = used.map(|meter, cost| {
+            let is_due = match route.measure.get(&tariff.meters()[meter]) {
+                Some(measure) => grows(measure) && (is_charged || status.is_some()),
+                None => is_charged,
+            };
+            if is_due { cost } else { 0 }
+        });
+        let wanted = growing().filter_map(|(meter, _)| {
+            let units = used.cost(tariff.meter(meter.as_str())?);
+            Some((meter.as_str(), units.saturating_add(1)))
+        });
+        let wanted: Vec<_> = wanted.collect();
+        let wanted = tariff.reprice(Some(&route), Charge::default(), &wanted);
+        Some(Interim {
+            edge: edge.clone(),
+            reservation: unsettled.reservation,
+            due,
+            wanted: wanted.ok()?,
+            principal,
+        })
+    }
+
+    /// Holds the units of the newest [`Interim`], and also counts them if `settles` is set. What is counted
+    /// stays so, even if the request fails later.
+    ///
+    /// Returns why the request must end, if it must. That is `quota_exceeded` if a quota on its bytes
+    /// or time is used up, and `unavailable` if such a quota fails closed and has no units in an outage.
+    pub fn advance(&mut self, interim: Interim, settles: bool) -> Option<Reason> {
+        let Interim {
+            reservation,
+            principal,
+            mut due,
+            wanted,
+            ..
+        } = interim;
+        let (cache, now) = (&self.edge.cache, self.edge.clock.of_checks());
+        let unsettled = self.unsettled.as_mut();
+        let unsettled = unsettled.filter(|unsettled| unsettled.reservation == reservation)?;
+        let plan = principal.limits.plan();
+        let is_outage = !cache.is_ready(now) || cache.is_silent(principal.caller.slot());
+        let advanced = cache.reservations.with(reservation, |held| {
+            let mut refusal = None;
+            for (at, lacking) in held.cover(&wanted) {
+                if plan.shadow.has(at) || (is_outage && plan.waived_offline.has(at)) {
+                    continue;
+                }
+                if principal.limits.is_spent(at, now, lacking) {
+                    refusal = Some(Reason::QuotaExceeded);
+                } else if is_outage {
+                    refusal = refusal.or(Some(Reason::Unavailable));
+                } else {
+                    // The units are on their way. Usage without a lease would not lower the quota.
+                    let short = plan.limits[at].meter;
+                    let covered = wanted.cost(short).saturating_sub(lacking);
+                    due = due.map(|meter, cost| match meter == short {
+                        true => cost.min(covered),
+                        false => cost,
+                    });
+                }
+            }
+            if settles && due.costs().any(|(_, cost)| cost > 0) {
+                let unleased = held.count_part(&due);
+                let extra = &cache.reservations.extra;
+                extra.add(&principal.caller, &due, unleased);
+                unsettled.note_counted(&due);
+            }
+            refusal
+        });
+        advanced.flatten()
+    }
+}
+
+/// True if a measure can only grow while the request runs.
+fn grows(measure: &Measure) -> bool {
+    !matches!(measure, Measure::Header(_))
+}
+
+impl Unsettled {
+    fn note_counted(&mut self, part: &Charge) {
+        for (meter, units) in self.priced.named(part) {
+            let counted = self.counted.entry(meter).or_default();
+            *counted = counted.saturating_add(units);
+        }
+        self.priced.deduct(part);
+    }
+
+    /// Keeps the reservation open. If the caller has other windows or terms by now, it moves there.
+    fn follow(&mut self, edge: &Edge, route: &Route, principal: Arc<Principal>) {
+        let (reservations, now) = (&edge.cache.reservations, edge.clock.of_checks());
+        let prolonged = reservations.prolong(self.reservation, now, RESERVATION_TTL_MAX);
+        if prolonged.is_some() && Arc::ptr_eq(&principal, &self.priced.principal) {
+            return;
+        }
+        // The meters may have other indexes in the new terms, and one may have been removed.
+        let (tariff, former) = (&principal.limits.plan().tariff, self.priced.full);
+        let rest = self.priced.named(&former);
+        let mut costs: Vec<_> = route
+            .measure
+            .keys()
+            .map(|meter| (meter.as_str(), 0))
+            .collect();
+        costs.extend(rest.iter().map(|(meter, units)| (meter.as_str(), *units)));
+        let Ok(full) = tariff.reprice(Some(route), Charge::default(), &costs) else {
+            return;
+        };
+        let mut priced = Priced {
+            principal,
+            full,
+            ..self.priced.clone()
+        };
+        let handed = reservations.with(self.reservation, |held| held.hand_over(priced.clone()));
+        edge.finish(self.reservation, &Charge::default());
+        let mut held = handed.unwrap_or_else(|| {
+            // The reservation has expired, and was counted in full.
+            self.note_counted(&former);
+            priced.deduct(&full);
+            let nothing = Charge::default();
+            Reserved::new(priced.clone(), &nothing, (nothing, now))
+        });
+        held.cover(&priced.full);
+        self.reservation = edge.cache.reserve(now, Operation::Begin, held);
+        self.priced = priced;
+    }
+}
