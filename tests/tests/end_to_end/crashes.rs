@@ -150,6 +150,16 @@ fn an_edge_that_stops_gracefully_returns_the_tokens_of_its_share() {
     admit(&cluster, &credential, 4);
 }
 
+#[test]
+fn all_nodes_stop_cleanly_at_once_and_a_rate_with_refunds_has_its_burst_afterwards() {
+    let (mut cluster, credential) = start(&format!(r#"{SLOW_RATE}, after_crash = "refund""#));
+    cluster.stop_edge();
+    cluster.stop_nodes_together();
+    cluster.start_nodes();
+    cluster.start_edge();
+    admit(&cluster, &credential, 4);
+}
+
 /// With one node, a slot moves exactly once in a restart. With more it can move twice, which costs the burst.
 /// `core/tests/suite/shares/restarts.rs` shows that loss, and the guarantees state it.
 #[test]

@@ -4,9 +4,11 @@ use crate::reservations::{permits, reserve, reserve_many};
 use crate::windows::daily;
 use crate::world::{DEADLINE, World, allow, limit};
 use std::fmt::Debug;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tollgate_core::account::Per;
 use tollgate_core::catalog::{Allowance, Limit, Pace};
+use tollgate_core::divider::ASK_WAIT_MS;
 use tollgate_edge::Reason::{self, ConcurrencyExceeded, QuotaExceeded, RateLimited};
 use tollgate_edge::{CheckRequest, Cost, Decision, Edge, RESERVATION_TTL};
 
@@ -55,20 +57,31 @@ async fn eventually<T: Debug + PartialEq>(expected: T, mut observe: impl AsyncFn
     }
 }
 
-/// Runs a story with a new customer until it has the expected result. On a busy machine a grant or
-/// a recall can time out, and that customer then really gets fewer units.
+/// Runs a story with a new customer, and requires the expected result. A story is repeated only if it
+/// went wrong and lasted so long that a grant or a recall may have timed out, because that customer then
+/// really gets fewer units.
 async fn story<T: Debug + PartialEq>(
     (world, limits): (&World, &[Limit]),
     expected: T,
     mut run: impl AsyncFnMut(&str) -> T,
 ) {
-    let mut customers = 0;
-    eventually(expected, async || {
-        customers += 1;
-        let key = world.state().add_customer(&format!("c{customers}"), limits);
-        run(&key).await
-    })
-    .await;
+    let deadline = Instant::now() + DEADLINE;
+    loop {
+        let key = new_customer(world, limits);
+        let began = Instant::now();
+        let found = run(&key).await;
+        let may_have_timed_out = began.elapsed() >= Duration::from_millis(ASK_WAIT_MS);
+        if found == expected || !may_have_timed_out || Instant::now() > deadline {
+            return assert_eq!(found, expected);
+        }
+    }
+}
+
+/// Adds a customer whose name no earlier call has used, and returns its credential.
+fn new_customer(world: &World, limits: &[Limit]) -> String {
+    static CUSTOMERS: AtomicU64 = AtomicU64::new(0);
+    let number = CUSTOMERS.fetch_add(1, Ordering::Relaxed);
+    world.state().add_customer(&format!("c{number}"), limits)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -223,19 +236,14 @@ async fn the_wait_is_that_of_the_slowest_limit_that_refuses() {
     let edge = world.edge("e").await;
     let (fast, slow) = (rate("fast", "2/s", 2), rate("slow", "2/h", 2));
     let expected = [(); 3].map(|()| (Some("slow".to_owned()), Some(30)));
-    let mut customers = 0;
     for limits in [[fast.clone(), slow.clone()], [slow, fast]] {
-        eventually(expected.clone(), async || {
-            customers += 1;
-            let key = world
-                .state()
-                .add_customer(&format!("c{customers}"), &limits);
-            check(&edge, &key).await;
-            check(&edge, &key).await;
+        story((&world, &limits), expected.clone(), async |key| {
+            check(&edge, key).await;
+            check(&edge, key).await;
             let refused = [
-                peek(&edge, &key).await,
-                check(&edge, &key).await,
-                check(&edge, &key).await,
+                peek(&edge, key).await,
+                check(&edge, key).await,
+                check(&edge, key).await,
             ];
             refused.map(|it| (it.refused_by().map(ToString::to_string), wait_minutes(&it)))
         })
