@@ -133,6 +133,8 @@ impl Reader {
         let (mut entry, mut key) = (ImportedKeyEntry::default(), None);
         for (at, &cell) in cells.iter().enumerate() {
             match header.column(at) {
+                // A key that is not said to be in use may be blocked.
+                Column::InUse => header.check_other(at, cell)?,
                 _ if cell.is_empty() => {}
                 Column::Key => key = Some(cell),
                 Column::License => cell.clone_into(&mut entry.license),

@@ -45,16 +45,18 @@ impl Column {
             "expires" | "expiresat" | "expireson" | "expireat" | "expiry" | "expirydate"
             | "expiration" | "expirationdate" | "expiredate" | "validuntil" | "validto"
             | "notafter" => Self::Expires,
-            "active" | "isactive" | "valid" | "isvalid" | "state" | "environment" | "env"
-            | "mode" | "livemode" => Self::InUse,
+            "activated" | "isactivated" | "live" | "islive" | "valid" | "isvalid" | "state"
+            | "environment" | "env" | "mode" | "livemode" => Self::InUse,
+            "test" | "istest" | "testmode" | "testkey" => Self::Blocked,
             _ if has(
-                "revo disabl deactiv inactiv block suspen delet banned cancel archiv expired",
+                "revo disabl deactiv inactiv block locked sandbox suspen delet banned cancel archiv expired",
             ) =>
             {
                 Self::Blocked
             }
-            "ttl" => Self::Restriction,
-            _ if has("enabled status") => Self::InUse,
+            "ttl" | "ip" | "ips" | "ipaddresses" | "ipranges" | "cidr" | "cidrs" | "enddate"
+            | "endsat" => Self::Restriction,
+            _ if has("enabled status") || (name.ends_with("active") && !has("last")) => Self::InUse,
             _ if has(
                 "expir until notbefore validfrom scope permission allow whitelist restrict",
             ) =>

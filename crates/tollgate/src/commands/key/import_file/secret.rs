@@ -90,12 +90,15 @@ pub(super) fn hash(key: &str, allows_short: bool) -> Result<String, String> {
 fn mistake(key: &str) -> Option<&'static str> {
     let lower = key.to_ascii_lowercase();
     let masks = ["***", "...", "…", "•", "●", "xxxxxxxx", "####", "redacted"];
+    // Four x occur by chance in long keys, so they count only in a short end such as `_xxxx1234`.
+    let end = lower.rsplit(['_', '-']).next().unwrap_or_default();
+    let has_masked_end = end.len() <= 10 && (end.starts_with("xxxx") || end.starts_with("**"));
     let is_rounded = lower.split_once("e+").is_some_and(|(digits, exponent)| {
         digits.replace(',', ".").parse::<f64>().is_ok() && exponent.parse::<u16>().is_ok()
     });
     Some(if is_placeholder(&lower) {
         "found a placeholder such as NULL or #N/A, which anybody could send. Remove the row, or fill in its key"
-    } else if masks.iter().any(|mask| lower.contains(mask)) {
+    } else if has_masked_end || masks.iter().any(|mask| lower.contains(mask)) {
         "it looks masked, as in sk_****abcd. Export the whole keys. If it is whole, give its sha256 in its place"
     } else if lower.starts_with("bearer ") {
         "it begins with `Bearer`, which is not part of a key. Remove that word"

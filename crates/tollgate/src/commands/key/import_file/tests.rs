@@ -193,6 +193,46 @@ fn a_mistake_is_told_with_its_line_and_without_the_key() {
              These are not known: column `UsagePlanIds`, column 5",
         ),
         (
+            "license,key,key_active\na,k1,false",
+            "line 2: column `key_active` says",
+        ),
+        (
+            "license,key,activated\na,k1,0",
+            "line 2: column `activated` says",
+        ),
+        (
+            "license,key,is_locked\na,k1,true",
+            "line 2: column `is_locked` says",
+        ),
+        (
+            "license,key,is_test\na,k1,true",
+            "line 2: column `is_test` says",
+        ),
+        (
+            "license,key,enabled\na,k1,",
+            "line 2: column `enabled` says",
+        ),
+        (
+            "license,key,enabled\na,k1,NULL",
+            "line 2: column `enabled` says",
+        ),
+        (
+            "license,key,cidr\na,k1,192.0.2.0/24",
+            "line 2: column `cidr` may restrict",
+        ),
+        (
+            "license,key,end_date\na,k1,2030-01-01",
+            "line 2: column `end_date` may restrict",
+        ),
+        (
+            "license,key\na,sk_live_xxxx1234",
+            "line 2: key: it looks masked",
+        ),
+        (
+            "license,key\na,sk_live_**abcd",
+            "line 2: key: it looks masked",
+        ),
+        (
             "license,key,Enabled\na,k1,FALSE",
             "line 2: column `Enabled` says",
         ),
