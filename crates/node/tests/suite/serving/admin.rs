@@ -142,7 +142,7 @@ async fn a_change_is_made_once_through_a_change_of_leader_and_a_restart() {
         assert_eq!(status, 409, "{problem}");
         let words = problem["detail"].as_str().unwrap();
         assert!(
-            words.contains("the cluster's last 1024 requests"),
+            words.contains("was used for a different request"),
             "{words}"
         );
     }

@@ -46,7 +46,7 @@ pub struct Change {
     #[arg(long)]
     pub reason: String,
     /// A key that makes the command safe to retry: the change is applied at most once per key. The
-    /// cluster remembers its last 1,024 keys. By default a random key is generated, and it is
+    /// cluster remembers your last 1,024 keys. By default a random key is generated, and it is
     /// printed if you need to retry.
     #[arg(long)]
     pub idempotency_key: Option<String>,
