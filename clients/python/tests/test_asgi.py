@@ -117,11 +117,21 @@ def test_the_handler_gets_the_identity_but_no_key_or_forged_header(edge, serve):
 
 
 @pytest.mark.parametrize("spec_version", ["2.3", "2.4"])
-@pytest.mark.parametrize(("wait", "chunks", "tokens"), [(DEADLINE, range(50), 5000), (0.01, itertools.count(), 900)])
-def test_a_stream_goes_on_after_a_hang_up_until_it_reports_its_usage(edge, spec_version, wait, chunks, tokens):
+@pytest.mark.parametrize(
+    ("wait", "chunks", "early", "charged"),
+    [
+        (DEADLINE, range(50), {}, {"input": 100, "tokens": 5000}),
+        (DEADLINE, range(50), {"input": 7}, {"input": 7, "tokens": 5000}),
+        (DEADLINE, range(50), {"input": 7, "tokens": 5}, {"input": 7, "tokens": 5}),
+        (0.01, itertools.count(), {}, {"input": 100, "tokens": 900}),
+    ],
+)
+def test_a_stream_goes_on_after_a_hang_up_until_it_reports_its_usage(edge, spec_version, wait, chunks, early, charged):
     """Starlette stops a stream when it receives a disconnect or, from version 2.4 of ASGI, when `send` fails."""
 
     async def stream(scope, receive, send):
+        caller_of(scope).usage.update(early)
+
         async def words():
             for _ in chunks:
                 await asyncio.sleep(0)
@@ -139,7 +149,7 @@ def test_a_stream_goes_on_after_a_hang_up_until_it_reports_its_usage(edge, spec_
 
     async def request():
         client = Watched(edge.url)
-        options = {"reserve": lambda _: {"costs": {"tokens": 900}}, "hang_up_wait": wait}
+        options = {"reserve": lambda _: {"costs": {"input": 100, "tokens": 900}}, "hang_up_wait": wait}
         scope = {"type": "http", "asgi": {"spec_version": spec_version}, "path": "/api/chat/1"}
         scope["headers"] = [(b"x-api-key", edge.key.encode())]
         with contextlib.suppress(ClientDisconnect, OSError):
@@ -147,7 +157,7 @@ def test_a_stream_goes_on_after_a_hang_up_until_it_reports_its_usage(edge, spec_
         await client.aclose()
         return client.settled
 
-    assert until(lambda: asyncio.run(request())) == [{"requests": 1, "tokens": tokens}]
+    assert until(lambda: asyncio.run(request())) == [{"requests": 1, **charged}]
 
 
 @pytest.mark.parametrize("reserve", [None, always])

@@ -37,7 +37,7 @@ class TollgateMiddleware:
     `fail` says what happens when no edge answers: "closed" responds with a 503, and "open" lets the request through
     without an identity. `reserve` returns the fields of a reservation for a request whose cost is known only at its
     end, and None for any other. `credential_headers` are removed before the application sees the request.
-    A reserved request that has reported no usage yet learns only after `hang_up_wait` seconds that its client has gone.
+    A reserved request whose usage is incomplete learns only after `hang_up_wait` seconds that its client has gone.
     """
 
     def __init__(

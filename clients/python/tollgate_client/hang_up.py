@@ -14,7 +14,7 @@ Send = Callable[[Message], Awaitable[None]]
 
 
 class PatientConnection:
-    """Hides a hang-up from the application for up to `wait` seconds, if its caller has no usage yet.
+    """Hides a hang-up from the application for up to `wait` seconds, if its caller's usage is incomplete.
 
     Frameworks stop a streamed response as soon as they learn of a hang-up. A client could then take its answer, leave
     before the usage is set, and pay only what was reserved.
@@ -52,4 +52,11 @@ class PatientConnection:
         """Notes that the client has gone, and returns for how long that is still hidden."""
         if self._deadline is None:
             self._deadline = anyio.current_time() + self._wait
-        return 0 if self._is_complete or self._caller.usage else self._deadline - anyio.current_time()
+        return 0 if self._is_complete or _has_reported(self._caller) else self._deadline - anyio.current_time()
+
+
+def _has_reported(caller: Caller) -> bool:
+    """True if the caller's usage is not empty and has every reserved meter."""
+    # The edge adds one unit of `requests` to a reservation by itself, and handlers do not report that.
+    awaited = {meter for meter, units in caller.reserved.items() if meter != "requests" or units > 1}
+    return bool(caller.usage) and awaited <= caller.usage.keys()

@@ -68,6 +68,8 @@ export interface MiddlewareOptions {
   reserve?: (request: HttpRequest) => ReserveFields | undefined;
   /** The headers to remove before the handler sees the request. The default is Authorization and X-API-Key. */
   credentialHeaders?: string[];
+  /** How long a handler may still report its usage after its client has gone. The default is 5000. */
+  hangUpWaitMs?: number;
   /** Receives warnings, which never contain a key. The default is `console.warn`. */
   warn?: (message: string) => void;
 }
@@ -90,8 +92,17 @@ export function callerOf(request: object): Caller {
   return caller;
 }
 
+/** True if the caller has a reservation whose `usage` is empty or lacks one of the reserved meters. */
+export function awaitsUsage({ reservation, reserved, usage }: Caller): boolean {
+  // The edge adds one unit of `requests` to a reservation by itself, and handlers do not report that.
+  const isMissing = ([meter, units]: [string, number]) =>
+    usage[meter] === undefined && !(meter === 'requests' && units <= 1);
+  return Boolean(reservation) && (Object.keys(usage).length === 0 || Object.entries(reserved).some(isMissing));
+}
+
 /** The part of the middleware that does not depend on the framework. */
 export class Gate {
+  readonly hangUpWaitMs: number;
   readonly #options: MiddlewareOptions;
   readonly #credentialHeaders: string[];
 
@@ -99,6 +110,10 @@ export class Gate {
     if (!options.client) throw new TypeError('`client` is missing.');
     if (![undefined, 'closed', 'open'].includes(options.fail))
       throw new TypeError('`fail` must be "closed" or "open".');
+    const { hangUpWaitMs = 5000 } = options;
+    if (!(hangUpWaitMs >= 0 && hangUpWaitMs <= 86_400_000))
+      throw new TypeError('`hangUpWaitMs` must be a number from 0 to 86400000.');
+    this.hangUpWaitMs = hangUpWaitMs;
     this.#options = options;
     this.#credentialHeaders = (options.credentialHeaders ?? ['authorization', 'x-api-key']).map((name) =>
       name.toLowerCase(),

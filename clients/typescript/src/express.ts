@@ -1,7 +1,7 @@
 // Middleware for Express 4 and 5.
 
 import type { Request, RequestHandler, Response } from 'express';
-import { callers, Gate, identityHeaders, type MiddlewareOptions } from './admission.js';
+import { awaitsUsage, callers, Gate, identityHeaders, type MiddlewareOptions } from './admission.js';
 import type { HeaderList } from './client.js';
 
 // A reservation that has expired counts in full, so it is settled at least this long before.
@@ -40,7 +40,12 @@ async function guard(gate: Gate, request: Request, response: Response): Promise<
 
   const { caller, responseHeaders, expiresAt = 0 } = outcome;
   if (caller.reservation) {
-    const settle = () => void ended(response, expiresAt - EXPIRY_MARGIN_MS).then(() => gate.settle(caller));
+    const settle = () => {
+      const waitMs = Math.min(gate.hangUpWaitMs, expiresAt - EXPIRY_MARGIN_MS - performance.now());
+      const isAwaited = () => awaitsUsage(caller);
+      const waiting = isAbandoned(request, response) ? finished(response, waitMs, isAwaited) : Promise.resolve();
+      void waiting.then(() => gate.settle(caller));
+    };
     // The client may have hung up already, so that there is no event to wait for.
     if (response.closed) settle();
     else response.once('close', settle);
@@ -52,20 +57,34 @@ async function guard(gate: Gate, request: Request, response: Response): Promise<
   return true;
 }
 
+/** True if a closed response was given up by its client, and was neither ended nor destroyed by the server. */
+function isAbandoned({ socket }: Request, response: Response): boolean {
+  if (response.writableEnded || response.errored) return false;
+  // A client ends or breaks the connection. Express's error handler destroys it without an error.
+  return socket.readableEnded || Boolean(socket.errored);
+}
+
 /**
- * Waits until the handler has ended a response that is closed, but not beyond `deadline`. A handler goes on after its
- * client has hung up, and may report its usage only at its end. No event tells of that, so `end` is wrapped.
+ * Waits until the handler ends or destroys a closed response, for at most `waitMs`, if its usage is still awaited.
+ * A handler goes on after its client has hung up, and may report its usage only at its end. No event tells of that, so
+ * both methods are wrapped.
  */
-function ended(response: Response, deadline: number): Promise<void> {
-  if (response.writableEnded) return Promise.resolve();
+function finished(response: Response, waitMs: number, isAwaited: () => boolean): Promise<void> {
   return new Promise((resolve) => {
-    const timer = setTimeout(resolve, Math.max(0, deadline - performance.now())).unref();
-    const end = response.end.bind(response) as (...parts: unknown[]) => Response;
-    response.end = (...parts: unknown[]) => {
+    const timer = setTimeout(resolve, Math.max(0, waitMs));
+    const stop = () => {
       clearTimeout(timer);
       resolve();
-      return end(...parts);
     };
+    // The handler's own listeners for `close` run first, because they may complete the usage.
+    setImmediate(() => isAwaited() || stop());
+    for (const name of ['end', 'destroy'] as const) {
+      const original = response[name].bind(response) as (...parts: unknown[]) => Response;
+      response[name] = (...parts: unknown[]) => {
+        stop();
+        return original(...parts);
+      };
+    }
   });
 }
 

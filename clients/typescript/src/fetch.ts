@@ -1,6 +1,6 @@
 // Middleware for handlers that take a Request and return a Response, such as Hono's `app.fetch`.
 
-import { callers, Gate, identityHeaders, type MiddlewareOptions } from './admission.js';
+import { awaitsUsage, callers, Gate, identityHeaders, type MiddlewareOptions } from './admission.js';
 
 /** The options of `withTollgate`. `Rest` is what the server passes to a handler after the request. */
 export interface FetchOptions<Rest extends unknown[]> extends MiddlewareOptions {
@@ -8,8 +8,6 @@ export interface FetchOptions<Rest extends unknown[]> extends MiddlewareOptions 
   clientIp?: (request: Request, ...rest: Rest) => string | undefined;
   /** The prefix that a router has removed from the URL before it calls this handler, such as `/api`. */
   mountPath?: string;
-  /** How long a body is still read after its client has gone, if `usage` is empty. The default is 5000. */
-  hangUpWaitMs?: number;
 }
 
 /** Wraps a handler so that it gets only the requests which the edge allows. */
@@ -20,9 +18,6 @@ export function withTollgate<Rest extends unknown[]>(
   const gate = new Gate(options);
   const mountPath = options.mountPath ?? '';
   if (!/^(\/[^/]+)*$/.test(mountPath)) throw new TypeError('`mountPath` must start with a slash and not end with one.');
-  const { hangUpWaitMs = 5000 } = options;
-  if (!(hangUpWaitMs >= 0 && hangUpWaitMs <= 86_400_000))
-    throw new TypeError('`hangUpWaitMs` must be a number from 0 to 86400000.');
 
   return async (request, ...rest) => {
     const url = new URL(request.url);
@@ -41,14 +36,21 @@ export function withTollgate<Rest extends unknown[]>(
 
     const { caller, responseHeaders } = outcome;
     let settling: Promise<void> | undefined;
-    const settle = () => (settling ??= gate.settle(caller));
+    const isAwaited = () => awaitsUsage(caller);
+    const { signal, release } = heldBack(request.signal, gate.hangUpWaitMs, isAwaited);
+    const settle = () => {
+      release();
+      return (settling ??= gate.settle(caller));
+    };
     try {
       const visible = headers.filter(([name, value]) => !gate.hides(name, value));
-      const admitted = new Request(request, { headers: [...visible, ...identityHeaders(caller)] });
+      const admitted = new Request(request, { headers: [...visible, ...identityHeaders(caller)], signal });
       callers.set(admitted, caller);
       const response = await handler(admitted, ...rest);
       const hangUp = async (reader: Reader, reason: unknown) => {
-        await readOn(reader, hangUpWaitMs, () => Object.keys(caller.usage).length === 0);
+        await readOn(reader, gate.hangUpWaitMs, isAwaited);
+        // Cancelling may wait for work that only the signal stops.
+        release();
         await reader.cancel(reason).catch(() => undefined);
         await settle();
       };
@@ -70,6 +72,29 @@ export function withTollgate<Rest extends unknown[]>(
       throw error;
     }
   };
+}
+
+/** Follows `source`, but aborts up to `waitMs` later if `isAwaited` holds then. `release` ends that delay. */
+function heldBack(
+  source: AbortSignal,
+  waitMs: number,
+  isAwaited: () => boolean,
+): { signal: AbortSignal; release: () => void } {
+  const controller = new AbortController();
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  let isReleased = false;
+  const release = () => {
+    isReleased = true;
+    clearTimeout(timer);
+    if (source.aborted) controller.abort(source.reason);
+  };
+  const onAbort = () => {
+    if (!isReleased && isAwaited()) timer = setTimeout(release, waitMs);
+    else release();
+  };
+  if (source.aborted) onAbort();
+  else source.addEventListener('abort', onAbort, { once: true });
+  return { signal: controller.signal, release };
 }
 
 type Reader = ReadableStreamDefaultReader<Uint8Array>;

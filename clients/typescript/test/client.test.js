@@ -2,7 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { createHmac, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { PassThrough, pipeline } from 'node:stream';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { getRequestListener } from '@hono/node-server';
 import express5 from 'express';
 import express4 from 'express4';
@@ -120,6 +123,7 @@ test('bad settings are named', () => {
   assert.throws(() => new Client('edge:8081'), /`url`/);
   assert.throws(() => new Client(edge.url, { timeoutMs: 0 }), /`timeoutMs`/);
   assert.throws(() => tollgate({ client: new Watched(), fail: true }), /`fail`/);
+  assert.throws(() => tollgate({ client: new Watched(), hangUpWaitMs: -1 }), /`hangUpWaitMs`/);
 });
 
 for (const [framework, application] of Object.entries(frameworks)) {
@@ -194,7 +198,7 @@ for (const [framework, application] of Object.entries(frameworks)) {
       const reserve = () => ({ costs: { tokens: 900 }, ttl_ms: waitMs });
       const listener = application({ client, reserve, finished, hangUpWaitMs: waitMs });
       const url = await serve(t, (request, response) => {
-        response.on('close', () => response.statusCode === 200 && tokens === 5000 && setTimeout(finish));
+        response.on('close', () => response.statusCode === 200 && tokens === 5000 && work().then(finish));
         listener(request, response);
       });
       const hangUp = new AbortController();
@@ -297,4 +301,128 @@ for (const [framework, application] of Object.entries(frameworks)) {
       }
     });
   }
+}
+
+// A test that waits for this long, or for a reservation that lives this long, fails at its deadline.
+const TOO_LONG = 2 * DEADLINE;
+const twoMeters = () => ({ costs: { input: 100, tokens: 900 }, ttl_ms: TOO_LONG });
+
+/** Lets other work run, as a handler does while it waits for its upstream. */
+async function work() {
+  for (let turn = 0; turn < 10; turn++) await nextTurn();
+}
+
+/** A stream that has one chunk and never ends. */
+function stalled() {
+  const source = new PassThrough();
+  source.write('one ');
+  return source;
+}
+
+for (const [framework, express] of Object.entries({ 'Express 4': express4, 'Express 5': express5 })) {
+  const piped = (_, response) => stalled().pipe(response);
+  const counted = (usage, response) => {
+    usage.tokens = 5;
+    pipeline(stalled(), response, () => undefined);
+  };
+  const countedOnClose = (usage, response) => piped(usage, response).on('close', () => (usage.tokens = 5));
+  const failing = (_, response, next) => response.write('one ', () => next(new Error('The handler failed.')));
+  const failingSource = (_, response) => {
+    const source = new PassThrough();
+    pipeline(source, response, () => undefined);
+    response.write('one ', () => source.destroy(new Error('The source failed.')));
+  };
+  const late = (finish) => async (usage, response) => {
+    response.write('one ');
+    await once(response, 'close');
+    for (let tokens = 1; tokens <= 5; tokens++) {
+      await work();
+      usage.tokens = tokens;
+    }
+    response[finish]();
+  };
+  for (const [what, handler, hangsUp, hangUpWaitMs, tokens] of [
+    ['at once after a hang-up if its usage is complete', counted, true, TOO_LONG, 5],
+    ['at once if it completes its usage on close', countedOnClose, true, TOO_LONG, 5],
+    ['after hangUpWaitMs if it is never ended', piped, true, 1, 900],
+    ['at once if its handler fails', failing, false, TOO_LONG, 900],
+    ['at once if its source fails', failingSource, false, TOO_LONG, 900],
+    ['when it is ended after a hang-up', late('end'), true, TOO_LONG, 5],
+    ['when it is destroyed after a hang-up', late('destroy'), true, TOO_LONG, 5],
+  ]) {
+    test(`${framework}: an unfinished stream is settled ${what}`, async (t) => {
+      const client = new Watched();
+      const app = express().set('env', 'test');
+      app.use(tollgate({ client, reserve: twoMeters, hangUpWaitMs }), (request, response, next) => {
+        callerOf(request).usage.input = 7;
+        handler(callerOf(request).usage, response, next);
+      });
+      const url = await serve(t, app);
+      const hangUp = new AbortController();
+      const response = await until(async () => {
+        const answer = await fetch(`${url}/api/chat/1`, { headers: key, signal: hangUp.signal });
+        return answer.ok && answer;
+      });
+      if (hangsUp) hangUp.abort();
+      await assert.rejects(response.text());
+      assert.deepEqual(await until(() => client.settled.pop()), { requests: 1, input: 7, tokens });
+    });
+  }
+}
+
+/** Calls a fetch handler as a server does. The handler gets its usage, its signal and a way to make the client leave. */
+async function callFetchHandler(options, handler) {
+  const client = new Watched();
+  const hangUp = new AbortController();
+  const guarded = withTollgate(
+    (request) => handler(callerOf(request).usage, request.signal, () => hangUp.abort()),
+    { client, reserve: twoMeters, hangUpWaitMs: TOO_LONG, ...options },
+  );
+  const request = () => new Request('http://localhost/api/chat/1', { headers: key, signal: hangUp.signal });
+  const response = await until(() => guarded(request()).then((answer) => answer.ok && answer));
+  return { response, hangUp, settled: () => until(() => client.settled.pop()) };
+}
+
+test('withTollgate: an unfinished stream is read on until every reserved meter is reported', async () => {
+  let seen;
+  const { response, hangUp, settled } = await callFetchHandler({}, (usage, signal) => {
+    seen = signal;
+    usage.input = 7;
+    async function* words() {
+      for (let word = 0; word < 10; word++) yield Buffer.from('word ');
+      if (!signal.aborted) usage.tokens = 5000;
+      for (;;) yield Buffer.from('word ');
+    }
+    return new Response(ReadableStream.from(words()));
+  });
+  hangUp.abort();
+  await response.body.cancel();
+  assert.deepEqual(await settled(), { requests: 1, input: 7, tokens: 5000 });
+  assert.ok(seen.aborted);
+});
+
+test('withTollgate: the abort signal is held back while usage is missing', async () => {
+  const { settled } = await callFetchHandler({}, async (usage, signal, leave) => {
+    leave();
+    await work();
+    if (!signal.aborted) Object.assign(usage, { input: 7, tokens: 5000 });
+    return new Response('done');
+  });
+  assert.deepEqual(await settled(), { requests: 1, input: 7, tokens: 5000 });
+});
+
+for (const [what, options, reported, expected] of [
+  ['after hangUpWaitMs', { hangUpWaitMs: 1 }, { input: 7 }, { requests: 1, input: 7, tokens: 900 }],
+  ['at once with a running total', {}, { input: 7, tokens: 5 }, { requests: 1, input: 7, tokens: 5 }],
+  ['at once without a reservation', { reserve: undefined }, {}, undefined],
+]) {
+  test(`withTollgate: the abort signal arrives ${what}`, async () => {
+    const { settled } = await callFetchHandler(options, async (usage, signal, leave) => {
+      Object.assign(usage, reported);
+      leave();
+      await until(() => signal.aborted);
+      return new Response(null);
+    });
+    if (expected) assert.deepEqual(await settled(), expected);
+  });
 }
