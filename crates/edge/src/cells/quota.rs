@@ -31,7 +31,7 @@ pub(crate) struct EdgeCell {
     ends_at: LedgerTime,
 }
 
-/// The issuer's last answer. Only the driver writes it, except for `is_shown`.
+/// The issuer's last answer. Only the driver writes it, except for `is_shown` and `claimed`.
 #[derive(Debug)]
 struct IssuersWord {
     refusal: AtomicU64,
@@ -51,6 +51,9 @@ struct IssuersWord {
     received: AtomicU64,
     /// The usage that the driver has passed to the reporter.
     reported: AtomicU64,
+    /// What long requests have used and the quota has not counted. Those requests write it. Usage that
+    /// was settled without units stays in it, because the quota never counts that.
+    claimed: AtomicU64,
     /// The plan's quota and overage cap, by which the lessee bounds what the cell holds.
     included: AtomicU64,
     overage_cap: AtomicU64,
@@ -78,6 +81,7 @@ impl EdgeCell {
             is_shown: AtomicBool::new(false),
             received: AtomicU64::new(0),
             reported: AtomicU64::new(0),
+            claimed: AtomicU64::new(0),
             included: AtomicU64::new(0),
             overage_cap: AtomicU64::new(0),
         });
@@ -208,6 +212,19 @@ impl EdgeCell {
         // Reading in this order errs towards too few, if a check takes units in between.
         let free = self.quota().free();
         self.held().saturating_sub(free)
+    }
+
+    /// Replaces one request's part of the usage that the quota has not counted.
+    pub(crate) fn change_claim(&self, from: Units, to: Units) {
+        let change = |sum: Units| Some(sum.saturating_sub(from).saturating_add(to));
+        let claimed = &self.word.claimed;
+        // This cannot fail, because `change` always returns a value.
+        let _ = claimed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
+    }
+
+    /// True if the units at this edge, free or reserved, are enough for every claim, and `left` is too.
+    pub(crate) fn covers_claims(&self, left: Units) -> bool {
+        self.word.claimed.load(Ordering::Relaxed) <= self.held().min(left)
     }
 
     /// True once the issuer has said how much is left.

@@ -26,8 +26,10 @@ pub struct Interim {
     principal: Arc<Principal>,
     /// The part of the usage that can be counted now.
     due: Charge,
-    /// The bytes and time so far, and one more unit of each, without which the request cannot go on.
+    /// The bytes and time so far, and one more unit of each that is still growing.
     wanted: Charge,
+    /// The meters that are still growing. The request cannot go on without units of these.
+    growing: Vec<usize>,
 }
 
 impl Interim {
@@ -42,12 +44,14 @@ impl InFlight {
     /// Measures a request that is still running. Await [`Interim::lease`], and then call
     /// [`InFlight::advance`].
     ///
-    /// `status` is that of the response, if it has begun. `read` supplies the total of each measure so
-    /// far, as in [`InFlight::finish`]. Returns `None` if there is nothing to count.
+    /// `status` is that of the response, if it has begun. `is_sending` says whether the client may send
+    /// more, because its upload is incomplete or its connection is a tunnel. `read` supplies the total of
+    /// each measure so far, as in [`InFlight::finish`]. Returns `None` if there is nothing to count.
     pub fn interim(
         &mut self,
         admission: &Admission,
         status: Option<u16>,
+        is_sending: bool,
         read: impl FnMut(&Name, &Measure) -> Option<Units>,
     ) -> Option<Interim> {
         let (edge, unsettled) = (&self.edge, self.unsettled.as_mut()?);
@@ -55,8 +59,8 @@ impl InFlight {
         if status.is_some_and(|status| !route.charge_on.charges(status)) {
             return None;
         }
-        let growing = || route.measure.iter().filter(|(_, measure)| grows(measure));
-        if growing().next().is_some() {
+        let measures = || route.measure.iter().filter(|(_, measure)| grows(measure));
+        if measures().next().is_some() {
             let now = edge.clock.of_checks();
             let current = admission.with_request(|request| edge.cache.principal_of(now, request));
             if let Some(principal) = current {
@@ -74,9 +78,13 @@ impl InFlight {
             };
             if is_due { cost } else { 0 }
         });
-        let wanted = growing().filter_map(|(meter, _)| {
-            let units = used.cost(tariff.meter(meter.as_str())?);
-            Some((meter.as_str(), units.saturating_add(1)))
+        let mut growing = Vec::new();
+        let wanted = measures().filter_map(|(meter, measure)| {
+            let index = tariff.meter(meter.as_str())?;
+            let is_growing = is_sending || !matches!(measure, Measure::RequestBytes);
+            growing.extend(is_growing.then_some(index));
+            let units = used.cost(index).saturating_add(is_growing.into());
+            Some((meter.as_str(), units))
         });
         let wanted: Vec<_> = wanted.collect();
         let wanted = tariff.reprice(Some(&route), Charge::default(), &wanted);
@@ -85,6 +93,7 @@ impl InFlight {
             reservation: unsettled.reservation,
             due,
             wanted: wanted.ok()?,
+            growing,
             principal,
         })
     }
@@ -94,12 +103,14 @@ impl InFlight {
     ///
     /// Returns why the request must end, if it must. That is `quota_exceeded` if a quota on its bytes
     /// or time is used up, and `unavailable` if such a quota fails closed and has no units in an outage.
+    /// Units that are only reserved at this edge are not used up.
     pub fn advance(&mut self, interim: Interim, settles: bool) -> Option<Reason> {
         let Interim {
             reservation,
             principal,
             mut due,
             wanted,
+            growing,
             ..
         } = interim;
         let (cache, now) = (&self.edge.cache, self.edge.clock.of_checks());
@@ -109,17 +120,22 @@ impl InFlight {
         let is_outage = !cache.is_ready(now) || cache.is_silent(principal.caller.slot());
         let advanced = cache.reservations.with(reservation, |held| {
             let mut refusal = None;
+            held.claim(&wanted);
             for (at, lacking) in held.cover(&wanted) {
                 if plan.shadow.has(at) || (is_outage && plan.waived_offline.has(at)) {
                     continue;
                 }
-                if principal.limits.is_spent(at, now, lacking) {
-                    refusal = Some(Reason::QuotaExceeded);
-                } else if is_outage {
-                    refusal = refusal.or(Some(Reason::Unavailable));
+                let short = plan.limits[at].meter;
+                // Reserved units may come back. The claims of all long requests are added up, so that
+                // they cannot each count on the same units.
+                let is_reserved = principal.limits.covers_claims(at);
+                let needs_more = growing.contains(&short);
+                if !is_reserved && principal.limits.is_spent(at, now, lacking) {
+                    refusal = needs_more.then_some(Reason::QuotaExceeded).or(refusal);
+                } else if !is_reserved && is_outage {
+                    refusal = refusal.or(needs_more.then_some(Reason::Unavailable));
                 } else {
-                    // The units are on their way. Usage without a lease would not lower the quota.
-                    let short = plan.limits[at].meter;
+                    // The units may still come. Usage without a lease would not lower the quota.
                     let covered = wanted.cost(short).saturating_sub(lacking);
                     due = due.map(|meter, cost| match meter == short {
                         true => cost.min(covered),

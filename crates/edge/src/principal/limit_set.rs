@@ -221,6 +221,13 @@ impl LimitSet {
         })
     }
 
+    /// True if the quota at this index would cover all long requests at this edge together, if its
+    /// reservations came back unused.
+    pub(crate) fn covers_claims(&self, index: usize) -> bool {
+        self.quota(index)
+            .is_some_and(|cell| cell.covers_claims(self.plan.limits[index].admissible(cell)))
+    }
+
     /// The rates of throttled overage that `charge` does not need, because its quota still has room.
     pub(crate) fn idle_throttles(&self, charge: &Charge) -> LimitMask {
         let is_idle = |quota| !(charge.limits.has(quota) && self.is_beyond(quota, Some(charge)));

@@ -62,6 +62,8 @@ pub(crate) struct Reserved {
     pub(crate) priced: Priced,
     /// The units that are held of each quota, by the index of the limit.
     holds: BTreeMap<usize, Units>,
+    /// What a long request has used of each quota and is not counted yet, whether it is held or not.
+    claims: BTreeMap<usize, Units>,
     pub(crate) permits: Permits,
     /// What the rates were charged in advance, and a time before any of those units was taken.
     paid: (Charge, Mono),
@@ -131,6 +133,7 @@ impl Reserved {
         let quotas = priced.principal.limits.charged_quotas(taken);
         Self {
             holds: quotas.map(|(limit, _, cost)| (limit, cost)).collect(),
+            claims: BTreeMap::new(),
             permits: Permits::taken_by(&priced.principal, taken),
             priced,
             paid,
@@ -147,6 +150,27 @@ impl Reserved {
             (*held < cost).then(|| (limit, cost - *held))
         });
         lacking.collect()
+    }
+
+    /// Tells each quota what the request has used so far and is not counted yet.
+    pub(crate) fn claim(&mut self, used: &Charge) {
+        for (limit, cell, cost) in self.priced.principal.limits.charged_quotas(used) {
+            cell.change_claim(self.claims.insert(limit, cost).unwrap_or(0), cost);
+        }
+    }
+
+    /// Lowers each claim by what is `settled` of its meter. The `unleased` units stay claimed, so that
+    /// other requests cannot use them a second time while they wait for a reservation.
+    fn settle_claims(&mut self, settled: impl Fn(usize) -> Units, unleased: &Unleased) {
+        let limits = &self.priced.principal.limits;
+        for (&limit, claim) in &mut self.claims {
+            let units = settled(limits.plan().limits[limit].meter).min(*claim);
+            let lacking = unleased.iter().find(|(at, _)| *at == limit);
+            *claim -= units;
+            if let Some(cell) = limits.quota(limit) {
+                cell.change_claim(units, lacking.map_or(0, |(_, lacking)| units.min(*lacking)));
+            }
+        }
     }
 
     /// Puts back the units that `charge` does not need.
@@ -191,6 +215,7 @@ impl Reserved {
         self.owe_rates(part);
         self.paid.0 = less(self.paid.0, part);
         let unleased = self.cover(part);
+        self.settle_claims(|meter| part.cost(meter), &unleased);
         for (limit, cell, cost) in self.priced.principal.limits.charged_quotas(part) {
             let held = self.holds.entry(limit).or_default();
             let units = cost.min(*held);
@@ -218,6 +243,7 @@ impl Reserved {
     pub(crate) fn finish(mut self, used: &Charge) -> (Priced, Unleased, Permits) {
         self.settle_rates(used);
         let unleased = self.cover(used);
+        self.settle_claims(|_| Units::MAX, &unleased);
         self.trim(used);
         for (limit, held) in self.holds {
             if let Some(cell) = self.priced.principal.limits.quota(limit) {

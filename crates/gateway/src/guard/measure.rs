@@ -2,7 +2,8 @@
 
 use crate::rare_warning::RareWarning;
 use http::{HeaderMap, StatusCode, header};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tollgate_core::catalog::model::QUOTA_MAX;
 use tollgate_core::ids::Units;
 use tollgate_core::routes::{Measure, Route};
@@ -159,11 +160,12 @@ impl Running {
         &mut self,
         admission: &Admission,
         measured: &Measured,
+        is_sending: bool,
     ) -> Option<Interim> {
         let status = measured.status.map(|_| measured.outcome().as_u16());
         let duration = self.duration();
         let read = |_: &_, measure: &_| measured.units(measure, duration);
-        self.held.interim(admission, status, read)
+        self.held.interim(admission, status, is_sending, read)
     }
 
     /// See [`InFlight::advance`].

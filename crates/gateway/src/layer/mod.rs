@@ -11,6 +11,8 @@ mod watchdog;
 pub use body::GuardedBody;
 pub use extensions::{Attributes, Caller, EndUser};
 pub use permit::Permit;
+#[cfg(feature = "proxy")]
+pub(crate) use permit::WeakPermit;
 
 use crate::auth::Authenticator;
 use crate::auth::oauth::OAuthConfig;

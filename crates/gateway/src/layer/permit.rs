@@ -2,7 +2,7 @@
 
 use crate::guard::{Measured, Running};
 use bytes::Bytes;
-use http::{HeaderMap, Response};
+use http::{HeaderMap, Response, StatusCode};
 use http_body::Frame;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Waker};
@@ -17,12 +17,12 @@ use tollgate_edge::{Admission, Edge, InFlight, Interim, Reason};
 ///
 /// The request is settled, and its permits are released, when its bodies have ended and every clone is
 /// dropped. Keep a clone for work that outlives the response, such as a WebSocket, and stop that work when
-/// [`Permit::ended`] completes.
+/// [`Permit::ended`] completes. From then on the request holds no permits, and its time does not count.
 #[derive(Clone)]
 pub struct Permit(Arc<Held>);
 
 /// A reference to a [`Permit`] that does not keep its request from being settled.
-pub(super) struct WeakPermit(Weak<Held>);
+pub(crate) struct WeakPermit(Weak<Held>);
 
 struct Held {
     admission: Admission,
@@ -43,6 +43,8 @@ struct State {
     running: Option<Running>,
     measured: Measured,
     is_uploading: bool,
+    /// True if the client sends bytes outside the request's body.
+    is_tunnel: bool,
     responded_at: Option<Instant>,
     hung_up_at: Option<Instant>,
     /// Why the request must end, once it must.
@@ -88,7 +90,9 @@ impl Permit {
 
     /// Counts bytes that the client sent outside the request's body, such as on a WebSocket.
     pub fn count_request_bytes(&self, bytes: usize) {
-        add(&mut self.state().measured.request_bytes, bytes);
+        let mut state = self.state();
+        state.is_tunnel = true;
+        add(&mut state.measured.request_bytes, bytes);
     }
 
     /// Counts bytes that the client is sent. The layer counts the response's body by itself.
@@ -100,7 +104,7 @@ impl Permit {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn downgrade(&self) -> WeakPermit {
+    pub(crate) fn downgrade(&self) -> WeakPermit {
         WeakPermit(Arc::downgrade(&self.0))
     }
 
@@ -124,6 +128,11 @@ impl Permit {
         self.state().is_uploading = is_uploading;
     }
 
+    /// Counts bytes of the request's body.
+    pub(super) fn count_upload(&self, bytes: usize) {
+        add(&mut self.state().measured.request_bytes, bytes);
+    }
+
     /// Notes the length of a request's body that cannot be counted as it is read.
     pub(super) fn assume_request_bytes(&self, bytes: Option<Units>) {
         self.state().measured.request_bytes = bytes;
@@ -137,11 +146,15 @@ impl Permit {
     /// Notes that the client gets nothing more from the API, so that time and response bytes stop
     /// counting. Returns when that was first noted.
     pub(crate) fn note_hang_up(&self) -> Instant {
-        let state = &mut *self.state();
-        if let Some(running) = &mut state.running {
+        self.stop_clock();
+        *self.state().hung_up_at.get_or_insert_with(Instant::now)
+    }
+
+    /// Ends the time that `duration_ms` measures.
+    pub(crate) fn stop_clock(&self) {
+        if let Some(running) = &mut self.state().running {
             running.stop_clock();
         }
-        *state.hung_up_at.get_or_insert_with(Instant::now)
     }
 
     /// Notes the head of the response, or that the service failed.
@@ -153,6 +166,7 @@ impl Permit {
         };
         state.responded_at = Some(Instant::now());
         state.measured.status = Some(response.status());
+        state.is_tunnel |= response.status() == StatusCode::SWITCHING_PROTOCOLS;
         state.read(response.headers());
     }
 
@@ -190,6 +204,11 @@ impl Permit {
         }
         state.ended = Some(reason);
         state.measured.note_broken_off();
+        // A server does not poll a body while its client is not reading, so the body may live on for long.
+        if let Some(running) = &mut state.running {
+            running.stop_clock();
+            running.release_permits();
+        }
         let wakers = std::mem::take(&mut state.wakers);
         drop(state);
         wakers.into_iter().flatten().for_each(Waker::wake);
@@ -209,7 +228,8 @@ impl Permit {
     pub(super) fn interim(&self) -> Option<Interim> {
         let state = &mut *self.state();
         let running = state.running.as_mut()?;
-        running.interim(&self.0.admission, &state.measured)
+        let is_sending = state.is_uploading || state.is_tunnel;
+        running.interim(&self.0.admission, &state.measured, is_sending)
     }
 
     /// See [`InFlight::advance`].
@@ -219,7 +239,7 @@ impl Permit {
 }
 
 impl WeakPermit {
-    pub(super) fn upgrade(&self) -> Option<Permit> {
+    pub(crate) fn upgrade(&self) -> Option<Permit> {
         self.0.upgrade().map(Permit)
     }
 

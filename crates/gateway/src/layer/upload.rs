@@ -87,7 +87,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Default + Unpin> Body for Ob
         }
         let frame = ready!(Pin::new(&mut *body).poll_frame(context));
         match &frame {
-            Some(Ok(frame)) => permit.count_request_bytes(frame.data_ref().map_or(0, Bytes::len)),
+            Some(Ok(frame)) => permit.count_upload(frame.data_ref().map_or(0, Bytes::len)),
             Some(Err(_)) => permit.note_broken_off(),
             None => {}
         }

@@ -169,8 +169,7 @@ impl Upstream {
             headers::accept_trailers(outgoing);
         }
 
-        let hang_up_wait = permit.as_ref().and_then(Permit::hang_up_wait);
-        let (upload, mut progress) = Upload::new(body, hang_up_wait);
+        let (upload, mut progress) = Upload::new(body, permit.as_ref());
         // The upstream may have begun its work, so such an answer must not make the request free.
         let blame_client = |problem| {
             if let Some(permit) = &permit {

@@ -4,8 +4,9 @@
 //! it is the one that sends nothing, and a 504 if the upstream is the one that does not read or answer.
 //!
 //! An error in the body closes the connection to the upstream, and its response is lost. If that response
-//! is needed for its usage, the error is held back for `hang_up_wait`.
+//! is needed for its usage, the error is held back for `hang_up_wait`. That time is not charged.
 
+use crate::layer::{Permit, WeakPermit};
 use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
@@ -26,6 +27,7 @@ pub(super) enum Side {
 pub(super) struct Upload {
     body: Body,
     progress: watch::Sender<Side>,
+    permit: Option<WeakPermit>,
     hang_up_wait: Option<Duration>,
     held_back: Option<(axum::Error, Pin<Box<Sleep>>)>,
 }
@@ -34,12 +36,13 @@ pub(super) struct Upload {
 pub(super) struct Progress(watch::Receiver<Side>);
 
 impl Upload {
-    pub(super) fn new(body: Body, hang_up_wait: Option<Duration>) -> (Self, Progress) {
+    pub(super) fn new(body: Body, permit: Option<&Permit>) -> (Self, Progress) {
         let (progress, observer) = watch::channel(Side::Upstream);
         let upload = Self {
             body,
             progress,
-            hang_up_wait,
+            permit: permit.map(Permit::downgrade),
+            hang_up_wait: permit.and_then(Permit::hang_up_wait),
             held_back: None,
         };
         (upload, Progress(observer))
@@ -94,6 +97,9 @@ impl http_body::Body for Upload {
         });
         match (polled, self.hang_up_wait) {
             (Poll::Ready(Some(Err(error))), Some(wait)) => {
+                if let Some(permit) = self.permit.as_ref().and_then(WeakPermit::upgrade) {
+                    permit.stop_clock();
+                }
                 self.held_back = Some((error, Box::pin(tokio::time::sleep(wait))));
                 // This also releases the request's permit, which must not wait for the timer.
                 self.body = Body::empty();

@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tollgate_core::account::{Environment, Name};
 use tollgate_core::catalog::Allowance;
 use tollgate_core::credential::{RANDOM_BYTES, compose};
@@ -19,7 +19,7 @@ use tollgate_core::ids::Slot;
 use tollgate_core::routes::{Route, Router};
 use tollgate_core::terms::CallerTerms;
 use tollgate_edge::{Checks, FakeEdge, Reason};
-use tollgate_gateway::{GuardedBody, TollgateLayer};
+use tollgate_gateway::{GuardedBody, Permit, TollgateLayer};
 use tower::{Layer, ServiceExt};
 
 const QUOTA: u64 = 100;
@@ -40,56 +40,93 @@ impl http_body::Body for Fed {
     }
 }
 
-/// An API with one route, which reserves 10 units of a quota and measures them.
+/// An API whose routes measure the units of a quota. `/large` reserves 80 of them, and any other path 10.
 struct Api {
     fake: Arc<FakeEdge>,
     layer: TollgateLayer,
+    quota: u64,
     key: String,
+    /// Another key of the same customer.
+    spare_key: String,
 }
 
 impl Api {
     fn new(measure: &str) -> Self {
+        Self::with_limits(measure, QUOTA, 3)
+    }
+
+    fn with_limits(measure: &str, quota: u64, permits: u64) -> Self {
         let (fake, meter) = (Arc::new(FakeEdge::new()), Name::new("units").unwrap());
-        let mut route = Route::new(Name::new("all").unwrap(), "* /{*rest}".parse().unwrap());
-        route.reserve.insert(meter.clone(), 10);
-        route.measure.insert(meter, measure.parse().unwrap());
-        fake.set_routes(Router::new([Arc::new(route)]).unwrap());
-        let key = compose(Environment::Live, Slot::of("acme"), &[7; RANDOM_BYTES]);
-        let limits = [("budget", "units", Allowance::balance(QUOTA))];
-        fake.admit_plan(&key, "acme", &limits, CallerTerms::default())
-            .unwrap();
+        let routes = [("large", "* /large", 80), ("all", "* /{*rest}", 10)];
+        let routes = routes.map(|(id, pattern, reserved)| {
+            let mut route = Route::new(Name::new(id).unwrap(), pattern.parse().unwrap());
+            route.cost.insert(Name::new("requests").unwrap(), 1);
+            route.reserve.insert(meter.clone(), reserved);
+            route
+                .measure
+                .insert(meter.clone(), measure.parse().unwrap());
+            Arc::new(route)
+        });
+        fake.set_routes(Router::new(routes).unwrap());
+        let limits = [
+            ("budget", "units", Allowance::balance(quota)),
+            ("at-once", "requests", Allowance::Permits(permits)),
+        ];
+        let [key, spare_key] = [7, 8].map(|byte| {
+            let key = compose(Environment::Live, Slot::of("acme"), &[byte; RANDOM_BYTES]);
+            fake.admit_plan(&key, "acme", &limits, CallerTerms::default())
+                .unwrap();
+            key.text
+        });
         let layer = TollgateLayer::new(fake.edge().unwrap().clone());
         Self {
             fake,
             layer,
-            key: key.text,
+            quota,
+            key,
+            spare_key,
         }
     }
 
     async fn open(&self, content_type: &str) -> (UnboundedSender<Bytes>, GuardedBody<Body>) {
+        let request = Request::get("/a").header("content-type", content_type);
+        let (feed, response) = self.send(request, 0).await;
+        (feed, response.into_body())
+    }
+
+    /// Uploads this many bytes. The response has the request's `Permit` as an extension.
+    async fn send(
+        &self,
+        request: http::request::Builder,
+        bytes: usize,
+    ) -> (UnboundedSender<Bytes>, Response<GuardedBody<Body>>) {
         let (feed, fed) = unbounded_channel();
         let response = Some(Response::new(Body::new(Fed(fed))));
         let response = Arc::new(std::sync::Mutex::new(response));
-        let service = self.layer.layer(tower::service_fn(move |_| {
-            std::future::ready(Ok::<_, Infallible>(
-                response.lock().unwrap().take().unwrap(),
-            ))
-        }));
-        let request = Request::get("/a")
+        let answer = move |request: Request<Body>| {
+            let mut response = response.lock().unwrap().take().unwrap();
+            async move {
+                let (head, upload) = request.into_parts();
+                upload.collect().await.unwrap();
+                *response.extensions_mut() = head.extensions;
+                Ok::<_, Infallible>(response)
+            }
+        };
+        let request = request
             .version(http::Version::HTTP_2)
-            .header("x-api-key", &self.key)
-            .header("content-type", content_type);
+            .header("x-api-key", &self.key);
+        let service = self.layer.layer(tower::service_fn(answer));
         let response = service
-            .oneshot(request.body(Body::empty()).unwrap())
+            .oneshot(request.body(Body::from(vec![0; bytes])).unwrap())
             .await
             .unwrap();
         assert_eq!(response.status(), 200);
-        (feed, response.into_body())
+        (feed, response)
     }
 
     /// The units that are used or reserved.
     fn taken(&self) -> u64 {
-        QUOTA - self.fake.status().held
+        self.quota - self.fake.status().held
     }
 }
 
@@ -179,5 +216,86 @@ async fn a_response_is_read_on_only_for_usage_and_only_for_hang_up_wait() {
             (hung_up.elapsed().as_secs(), api.taken()),
             (seconds, charged)
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ended_stream_that_nobody_reads_holds_no_permit() {
+    let mut api = Api::with_limits("response_bytes", QUOTA, 1);
+    let _unread = api.open("text/plain").await;
+    api.fake.deny(&api.key, Reason::CredentialRevoked);
+    sleep(Duration::from_secs(2)).await;
+    api.key = api.spare_key.clone();
+    api.open("text/plain").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ended_stream_that_nobody_reads_is_charged_no_more_time() {
+    let api = Api::with_limits("duration_ms", 1_000_000, 1);
+    let unread = api.open("text/plain").await;
+    sleep(Duration::from_secs(5)).await;
+    api.fake.deny(&api.key, Reason::CredentialRevoked);
+    sleep(Duration::from_secs(60)).await;
+    drop(unread);
+    assert!((5000..=7000).contains(&api.taken()), "{}", api.taken());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_complete_upload_gets_its_answer_even_if_it_used_up_the_quota() {
+    for bytes in [100, 150] {
+        let api = Api::new("request_bytes");
+        let (_feed, response) = api.send(Request::post("/a"), bytes).await;
+        let mut body = response.into_body();
+        stays_open(&mut body, 10_000).await;
+        drop(body);
+        assert_eq!(api.taken(), QUOTA);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tunnel_ends_when_its_client_has_sent_the_whole_quota() {
+    let api = Api::new("request_bytes");
+    // Over HTTP/2, a WebSocket has the status 200.
+    let (_feed, response) = api.send(Request::get("/a"), 0).await;
+    let permit: &Permit = response.extensions().get().unwrap();
+    permit.count_request_bytes(100);
+    let reason = timeout(Duration::from_secs(2), permit.ended()).await;
+    assert_eq!(reason, Ok(Reason::QuotaExceeded));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_outlasts_the_reservation_of_another_request() {
+    let api = Api::new("response_bytes");
+    // The second round finds that the first has left nothing behind but its usage.
+    for (bytes, taken) in [(10, 10), (85, 95)] {
+        let (feed, mut body) = api.open("text/plain").await;
+        let large = api.send(Request::get("/large"), 0).await;
+        pass(&feed, &mut body, bytes).await;
+        stays_open(&mut body, 10_000).await;
+        drop(large);
+        stays_open(&mut body, 10_000).await;
+        drop(body);
+        assert_eq!(api.taken(), taken);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_wait_for_a_reservation_share_what_is_left_of_the_quota() {
+    for closes_first in [false, true] {
+        let api = Api::new("response_bytes");
+        let (first_feed, mut first) = api.open("text/plain").await;
+        let (feed, mut body) = api.open("text/plain").await;
+        let _large = api.send(Request::get("/large"), 0).await;
+        pass(&first_feed, &mut first, 45).await;
+        stays_open(&mut first, 10_000).await;
+        // What the first stream has used without holding it is gone, even after that stream has closed.
+        if closes_first {
+            drop(first);
+        }
+        pass(&feed, &mut body, 45).await;
+        stays_open(&mut body, 10_000).await;
+        pass(&feed, &mut body, 11).await;
+        let error = last_frame(&mut body).await.unwrap_err().to_string();
+        assert!(error.contains("quota_exceeded"), "{error}");
     }
 }

@@ -6,6 +6,7 @@
 //! | `trailer=TEXT` | Sends `x-tokens-used` as a trailer. |
 //! | `hold` | Waits for [`Metered::release`] before it answers. |
 //! | `late` | Waits for [`Metered::release`] after the first chunk. |
+//! | `repeat=N` | Sends the first chunk N times instead of once. |
 //! | `eager` | Answers without waiting for the request's body. Otherwise a broken body gets a 400. |
 //! | `broken`, `endless` | Fails after the first chunk, or sends nothing more. |
 
@@ -30,6 +31,7 @@ pub(super) const CHUNKS: [&str; 2] = ["hello ", "world"];
 #[derive(Clone, Default)]
 pub(super) struct Metered {
     arrived: Arc<AtomicUsize>,
+    uploaded: Arc<AtomicUsize>,
     gate: Arc<watch::Sender<()>>,
 }
 
@@ -45,6 +47,11 @@ impl Metered {
         self.arrived.load(Ordering::SeqCst)
     }
 
+    /// How many bytes of request bodies have been read.
+    pub(super) fn uploaded(&self) -> usize {
+        self.uploaded.load(Ordering::SeqCst)
+    }
+
     /// Answers the requests that have arrived with `hold` or `late`.
     pub(super) fn release(&self) {
         self.gate.send_replace(());
@@ -53,6 +60,11 @@ impl Metered {
     async fn answer(self, query: HashMap<String, String>, body: Body) -> Response<Body> {
         let mut gate = self.gate.subscribe();
         self.arrived.fetch_add(1, Ordering::SeqCst);
+        let uploaded = self.uploaded.clone();
+        let body = body.map_frame(move |frame| {
+            uploaded.fetch_add(frame.data_ref().map_or(0, Bytes::len), Ordering::SeqCst);
+            frame
+        });
         if query.contains_key("eager") {
             tokio::spawn(body.collect());
         } else if body.collect().await.is_err() {
@@ -65,8 +77,10 @@ impl Metered {
         if let Some(tokens) = query.get("tokens") {
             response = response.header("x-tokens-used", tokens);
         }
-        let [first, second] = CHUNKS.map(|chunk| Step::Send(Frame::data(chunk.into())));
-        let mut steps = VecDeque::from([first, Step::Flush]);
+        let chunk = |index: usize| Step::Send(Frame::data(CHUNKS[index].into()));
+        let repeat: usize = query.get("repeat").map_or(1, |n| n.parse().unwrap());
+        let mut steps: VecDeque<_> = (0..repeat).map(|_| chunk(0)).collect();
+        steps.push_back(Step::Flush);
         if query.contains_key("late") {
             steps.push_back(Step::Await(Box::pin(async move {
                 gate.changed().await.unwrap();
@@ -76,7 +90,7 @@ impl Metered {
             match (query.contains_key("broken"), query.contains_key("endless")) {
                 (true, _) => Step::Fail,
                 (_, true) => Step::Stall,
-                _ => second,
+                _ => chunk(1),
             },
         );
         if let Some(tokens) = query.get("trailer") {

@@ -10,10 +10,10 @@ use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const CATALOG: &str = r#"
-meter = [{ id = "units" }]
+meter = [{ id = "units" }, { id = "extra" }]
 plan = [{ id = "large", limit = [{ name = "budget", meter = "units", quota = 1_000_000, window = "open" }] }]
 route = [
   { id = "fixed", match = "POST /metered/fixed", cost = { requests = 1, units = 10 } },
@@ -25,13 +25,27 @@ route = [
   { id = "up", match = "POST /metered/up", measure = { units = "request_bytes" }, charge_on = "success" },
   { id = "down", match = "POST /metered/down", measure = { units = "response_bytes" }, charge_on = "success" },
   { id = "time", match = "POST /metered/time", measure = { units = "duration_ms" }, charge_on = "success" },
+  { id = "header-time", match = "POST /metered/header-time", reserve = { units = 100 }, measure = { units = "header:x-tokens-used", extra = "duration_ms" } },
+  { id = "trailer-down", match = "POST /metered/trailer-down", reserve = { units = 100 }, measure = { units = "header:x-tokens-used", extra = "response_bytes" } },
 ]
 "#;
 
-const ROUTES: [&str; 9] = [
-    "fixed", "success", "reserved", "header", "trailer", "both", "up", "down", "time",
+const ROUTES: [&str; 11] = [
+    "fixed",
+    "success",
+    "reserved",
+    "header",
+    "trailer",
+    "both",
+    "up",
+    "down",
+    "time",
+    "header-time",
+    "trailer-down",
 ];
 const UPLOAD: &str = "0123456789abcdef";
+/// The least time for which a request runs before its client hangs up.
+const RUNS_FOR: Duration = Duration::from_millis(10);
 
 /// When the client hangs up.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -43,22 +57,23 @@ enum Moment {
     Both,
 }
 
-/// Makes one request and hangs up. Returns the least and the most units that it may be charged.
+/// Makes one request and hangs up. Returns the least and the most that it may be charged on the meters
+/// `units` and `extra`.
 fn hang_up(
     setup: &Setup,
     front: SocketAddr,
     key: &str,
     (route, moment): (&str, Moment),
-    (part, tokens, has_length): (usize, u64, bool),
-) -> RangeInclusive<u64> {
+    (part, chunks, tokens, has_length): (usize, usize, u64, bool),
+) -> [RangeInclusive<u64>; 2] {
     let is_downloading = matches!(moment, Moment::Download | Moment::Both);
     let sent = match moment {
         Moment::Upload | Moment::Both => part,
         Moment::Wait | Moment::Download => UPLOAD.len(),
     };
     let usage = match route {
-        "header" => format!("tokens={tokens}&eager"),
-        "trailer" => format!("trailer={tokens}&eager"),
+        "header" | "header-time" => format!("tokens={tokens}&eager"),
+        "trailer" | "trailer-down" => format!("trailer={tokens}&eager"),
         "both" => format!("tokens=1&trailer={tokens}&eager"),
         _ if moment == Moment::Both => "eager".to_owned(),
         _ => String::new(),
@@ -77,20 +92,26 @@ fn hang_up(
     };
 
     let metered = &setup.upstream.metered;
-    let (began, arrived) = (Instant::now(), metered.arrived());
+    let (began, arrived, uploaded) = (Instant::now(), metered.arrived(), metered.uploaded());
     let mut connection = Connection::open(front);
-    let start = format!("POST /metered/{route}?{pause}&{usage}");
+    let start = format!("POST /metered/{route}?{pause}&repeat={chunks}&{usage}");
     connection
         .send(&start, &[&bearer(key), framing])
         .write(&body);
     until("the request", || {
-        (metered.arrived() > arrived).then_some(())
+        (metered.arrived() > arrived && metered.uploaded() == uploaded + sent).then_some(())
     });
-    let mut received = 0;
+    let running_since = Instant::now();
+    let (mut received, before_pause) = (0, chunks * CHUNKS[0].len());
     if is_downloading {
         assert_eq!(connection.head().status, 200);
-        received = connection.chunk().unwrap().len() as u64;
+        while received < before_pause {
+            received += connection.chunk().unwrap().len();
+        }
     }
+    let ran_for = until("time to pass", || {
+        Some(running_since.elapsed()).filter(|time| *time >= RUNS_FOR)
+    });
     connection.hang_up();
     // After a complete upload, the server shows that it has noticed by closing the connection.
     if sent == UPLOAD.len() {
@@ -98,14 +119,21 @@ fn hang_up(
     }
     metered.release();
     connection.drain();
+    let down = received as u64..=(before_pause + CHUNKS[1].len()) as u64;
+    let time = ms(ran_for)..=ms(began.elapsed()) + 1;
     match route {
-        "fixed" | "success" | "reserved" => 10..=10,
-        "header" | "trailer" | "both" => tokens..=tokens,
-        "up" if moment == Moment::Download => sent as u64..=sent as u64,
-        "up" => 0..=sent as u64,
-        "down" => received..=CHUNKS.concat().len() as u64,
-        _ => 0..=u64::try_from(began.elapsed().as_millis()).unwrap() + 1,
+        "fixed" | "success" | "reserved" => [10..=10, 0..=0],
+        "header" | "trailer" | "both" => [tokens..=tokens, 0..=0],
+        "header-time" => [tokens..=tokens, time],
+        "trailer-down" => [tokens..=tokens, down],
+        "up" => [sent as u64..=sent as u64, 0..=0],
+        "down" => [down, 0..=0],
+        _ => [time, 0..=0],
     }
+}
+
+fn ms(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap()
 }
 
 /// Hangs up on every route at every moment, in a seeded order and with seeded details. `stop` stops
@@ -119,6 +147,7 @@ fn pays_wherever_it_hangs_up(setup: &mut Setup, front: SocketAddr, stop: impl Fn
     let order = Just(cases.collect::<Vec<_>>()).prop_shuffle();
     let details = (
         1..UPLOAD.len(),
+        0..6_usize,
         select(vec![7, 99, 101, 5000]),
         proptest::bool::ANY,
     );
@@ -135,8 +164,10 @@ fn pays_wherever_it_hangs_up(setup: &mut Setup, front: SocketAddr, stop: impl Fn
         let usage = setup.usage_by_key();
         let wrong = expected.iter().filter_map(|(case, key, units)| {
             let found: &Value = &usage[key_id(key)];
-            let is_right =
-                found["requests"] == 1 && units.contains(&found["units"].as_u64().unwrap_or(0));
+            let charged = |meter: &str| found[meter].as_u64().unwrap_or(0);
+            let is_right = charged("requests") == 1
+                && units[0].contains(&charged("units"))
+                && units[1].contains(&charged("extra"));
             (!is_right).then(|| format!("{case}: {found} is not one request with {units:?} units"))
         });
         wrong.collect()
@@ -191,6 +222,29 @@ fn a_client_that_stalls_its_upload_pays_for_a_success() {
     setup.edge.take().unwrap().stop();
     let expected = json!({"requests": 1, "units": 10});
     assert_eq!(setup.usage_by_key()[key_id(&key)], expected);
+}
+
+#[test]
+fn the_wait_for_a_header_after_a_broken_upload_is_not_charged_as_time() {
+    let mut setup = start();
+    setup.start_edge("", "hang_up_wait = \"1s\"");
+    let (key, metered) = (setup.key("large").1, setup.upstream.metered.clone());
+    let (began, mut connection) = (Instant::now(), Connection::open(setup.proxy));
+    connection.send(
+        "POST /metered/header-time?hold&eager",
+        &[&bearer(&key), "transfer-encoding: chunked"],
+    );
+    connection.write("2\r\n{}\r\n");
+    until("the upload", || (metered.uploaded() == 2).then_some(()));
+    connection.write("not a length\r\n");
+    connection.response().problem(400);
+    // The proxy has waited for a second between the error and its answer.
+    let most = ms(began.elapsed()) - 1000;
+    setup.edge.take().unwrap().stop();
+    let usage = setup.usage_by_key()[key_id(&key)].take();
+    assert_eq!(usage["units"], 100);
+    let time = usage["extra"].as_u64().unwrap_or(0);
+    assert!(time <= most, "{time} ms are more than {most}");
 }
 
 #[test]
