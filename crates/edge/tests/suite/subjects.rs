@@ -185,12 +185,15 @@ async fn a_million_addresses_leave_nothing_behind_also_while_the_cluster_is_away
         }
     }
     assert!((1..=REMEMBERED_MAX).contains(&peak), "{peak}");
-    until("answers again", || {
-        let allowed = edge.check(&regular).is_allowed();
-        admitted += u64::from(allowed);
-        allowed
-    })
-    .await;
+    // The flood can take the caller's place at the issuer. It then shares the common bucket, which only a
+    // check that waits can reach.
+    let served = async {
+        while !edge.check_or_wait(&regular).await.is_allowed() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, served).await.unwrap();
+    admitted += 1;
     let status = edge.status();
     assert_eq!((status.principals, status.accounts), (1, 1), "{status:?}");
     let rows = world.state().ledger.accounts().count();
