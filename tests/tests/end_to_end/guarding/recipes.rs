@@ -48,6 +48,12 @@ impl Gateway {
                 "abns@tollgate",
                 &format!("abns@tollgate-{}", setup.front.port()),
             );
+            // Only root may write to the directories that nginx uses by default.
+            let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+                .map(|kind| format!("{kind}_temp_path {kind}_temp;"));
+            if !rustix::process::geteuid().is_root() {
+                text = text.replace("\nhttp {", &format!("\nhttp {{ {}", temporary.concat()));
+            }
             for (from, to) in edits {
                 text = text.replace(from, to);
             }
