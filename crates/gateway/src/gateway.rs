@@ -157,12 +157,14 @@ impl Gateway {
                 let _ = closing.changed().await;
             }
         };
-        let http = self.http.serve(api::service(self.state.clone()), closed());
+        #[cfg(feature = "envoy")]
+        let state = self.state.clone();
+        let http = self.http.serve(api::service(self.state), closed());
         Box::pin(async move {
             let grpc = async {
                 #[cfg(feature = "envoy")]
                 if let Some(listener) = self.grpc {
-                    crate::envoy::serve(self.state, listener, self.drain_timeout, closed()).await;
+                    crate::envoy::serve(state, listener, self.drain_timeout, closed()).await;
                 }
             };
             let proxy = async {
