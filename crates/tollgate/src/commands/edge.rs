@@ -133,7 +133,7 @@ pub(super) async fn serve(
 /// The largest configuration file of an edge, in bytes.
 const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
 
-fn read_config(path: &Path) -> std::io::Result<String> {
+pub(super) fn read_config(path: &Path) -> std::io::Result<String> {
     let bytes = read_at_most(std::fs::File::open(path)?, CONFIG_BYTES_MAX)?;
     std::io::read_to_string(bytes.as_slice())
 }

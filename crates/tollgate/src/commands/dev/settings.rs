@@ -32,7 +32,7 @@ impl Settings {
             Some(path) => invalid(path, error),
             None => with_flag_names(Failure::usage(error)),
         };
-        let text = path.map(std::fs::read_to_string).transpose();
+        let text = path.map(crate::commands::edge::read_config).transpose();
         let text = text.map_err(|error| wrong(&error))?.unwrap_or_default();
         let mut table: Table = parse_toml(&text).map_err(|error| wrong(&error))?;
 
