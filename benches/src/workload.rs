@@ -1,9 +1,9 @@
 //! Generates the credentials and the order in which they are checked. Both are the same in every
 //! run.
 
-use tollgate_core::account::Environment;
-use tollgate_core::credential::{CREDENTIAL_BYTES, Composed, RANDOM_BYTES, compose};
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential::{CREDENTIAL_BYTES, Composed, RANDOM_BYTES, compose};
 
 /// The length in bytes of the key that the compared limiters look up. A Tollgate credential is
 /// eight bytes longer, so the comparison favors the others.

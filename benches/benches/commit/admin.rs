@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tollgate::admin_client::AdminClient;
 use tollgate_benches::workload::Numbers;
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::credential::{self, RANDOM_BYTES};
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::credential::{self, RANDOM_BYTES};
 
 /// The longest wait for anything.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);

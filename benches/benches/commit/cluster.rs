@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use tokio::task::JoinHandle;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_node::config::ServerConfig;
 use tollgate_node::consensus::{Consensus, Proposer};
 use tollgate_node::machine::SharedLedger;

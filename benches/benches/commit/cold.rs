@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use tollgate::admin_client::AdminClient;
 use tollgate::args::Admin;
-use tollgate_core::account::Name;
-use tollgate_core::command::OpenSessionReply;
-use tollgate_core::ids::{Incarnation, NodeId, Nonce, SessionId, Slot};
-use tollgate_core::message::{EdgeMessage, Hello, NodeMessage, Route, Sender};
+use tollgate_core::base::ids::{Incarnation, NodeId, Nonce, SessionId, Slot};
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::command::OpenSessionReply;
+use tollgate_core::protocol::message::{EdgeMessage, Hello, NodeMessage, Route, Sender};
 use tollgate_edge::{CheckRequest, Edge, EdgeConfig, NodeConfig, TlsConfig};
 use tollgate_node::server::Server;
 use tollgate_wire::codec;

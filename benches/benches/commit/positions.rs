@@ -4,15 +4,15 @@
 //! This module creates the catalog for those accounts and verifies every reply, because a rejected
 //! command would be cheaper than real work.
 
-use tollgate_core::account::{AccountId, Name, Per};
-use tollgate_core::admin::{self, AdminCommand, Change, Item};
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Epoch, NodeId, Nonce, Slot};
 use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
-use tollgate_core::command::{
+use tollgate_core::ledger::admin::{self, AdminCommand, Change, Item};
+use tollgate_core::model::account::{AccountId, Name, Per};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{
     Assign, AssignReply, Command, LineOutcome, OpenNode, OpenNodeReply, Position, PositionLine,
     PositionOutcome, Reply,
 };
-use tollgate_core::ids::{Epoch, NodeId, Nonce, Slot};
 use tollgate_node::consensus::Proposer;
 
 use crate::cluster::{Cluster, NODES, Node};

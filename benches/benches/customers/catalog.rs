@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use tollgate_benches::workload::{self, Credential};
-use tollgate_core::credential::{self, Composed};
+use tollgate_core::model::credential::{self, Composed};
 
 /// The customers in one file that must stay below 1 MiB.
 pub(crate) const CUSTOMERS_PER_PIECE: usize = 3500;

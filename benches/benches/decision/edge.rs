@@ -7,11 +7,11 @@
 use std::sync::Arc;
 use tollgate_benches::Case;
 use tollgate_benches::workload::{Credential, composed};
-use tollgate_core::account::Name;
 use tollgate_core::catalog::{Allowance, Pace};
-use tollgate_core::rate::{BURST_MAX, Rate};
-use tollgate_core::routes::{Route, Router};
-use tollgate_core::terms::{CallerTerms, Feature, REQUESTS, Scope};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::rate::{BURST_MAX, Rate};
+use tollgate_core::model::routes::{Route, Router};
+use tollgate_core::model::terms::{CallerTerms, Feature, REQUESTS, Scope};
 use tollgate_edge::{CheckRequest, Edge, FakeEdge, Request};
 
 /// Units of a quota that no bench uses up.

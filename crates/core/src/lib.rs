@@ -39,8 +39,7 @@ pub mod protocol;
 pub mod quota;
 pub mod shares;
 
-// Short paths for other crates. Released programs use them, so they stay. Code in this crate uses
-// the full paths.
+// Released programs use these short paths, so they stay. This workspace uses only the full paths.
 pub use base::{digest, duration, hex, ids, table, tagged, time};
 pub use catalog::file;
 pub use cluster::{guarded_clock, placement};

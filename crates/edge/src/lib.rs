@@ -47,24 +47,24 @@ pub use handle::{
 pub mod types {
     #[doc(inline)]
     pub use tollgate_core::{
-        account::{Environment, Name, NameError, Per},
+        base::ids::{Boot, Incarnation, NodeId, Revision, SessionId, Slot, Units},
+        base::time::LedgerTime,
         catalog::{Allowance, LicenseStatus, Overage, Pace, Quota},
-        credential::{Composed, RANDOM_BYTES, compose},
-        identity::{AcceptedCredentials, IdentityProvider, SignatureAlgorithm, Verifier},
-        ids::{Boot, Incarnation, NodeId, Revision, SessionId, Slot, Units},
+        model::account::{Environment, Name, NameError, Per},
+        model::credential::{Composed, RANDOM_BYTES, compose},
+        model::identity::{AcceptedCredentials, IdentityProvider, SignatureAlgorithm, Verifier},
         model::public_key::PublicKeyError,
-        model::window::{FixedLength, Window, WindowError},
-        rate::{Rate, RateError},
-        routes::{
+        model::rate::{Rate, RateError},
+        model::routes::{
             ChargeOn, Conflict, Measure, MeasureError, NoRoute, Pattern, PatternError, Route,
             Router,
         },
-        tariff::Denied,
-        terms::{
+        model::tariff::Denied,
+        model::terms::{
             AfterCrash, CallerTerms, Ending, Feature, LimitTerms, Network, NetworkError, PlanTerms,
             Scope, ScopeError, Seats,
         },
-        time::LedgerTime,
+        model::window::{FixedLength, Window, WindowError},
     };
     #[doc(inline)]
     pub use tollgate_wire::{

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use tollgate_core::duration;
+use tollgate_core::base::duration;
 use tollgate_http::Limits;
 
 /// The longest value of any timeout or delay in these sections.

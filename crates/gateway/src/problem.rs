@@ -3,7 +3,7 @@
 //! A problem never quotes a credential or any other value from a request body.
 
 use http::{HeaderValue, Method, StatusCode, Uri, header};
-use tollgate_core::tariff::Denied;
+use tollgate_core::model::tariff::Denied;
 
 pub(crate) use tollgate_http::Problem;
 

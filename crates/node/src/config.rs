@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tollgate_core::ids::{Incarnation, NodeId};
+use tollgate_core::base::ids::{Incarnation, NodeId};
 use tollgate_wire::address::{ADDRESS, is_address};
 use tollgate_wire::identity::{PeerIdentity, Role};
 use tollgate_wire::tls::TlsFiles;
@@ -231,7 +231,7 @@ struct Millis(u64);
 
 impl<'de> Deserialize<'de> for Millis {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let duration = tollgate_core::duration::deserialize(from)?;
+        let duration = tollgate_core::base::duration::deserialize(from)?;
         if duration.subsec_nanos() % 1_000_000 != 0 {
             return Err(de::Error::custom("expected a whole number of milliseconds"));
         }

@@ -17,14 +17,14 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Deref, Range};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use tollgate_core::admin;
-use tollgate_core::audit::AuditEntry;
-use tollgate_core::command::Command;
-use tollgate_core::ids::{Incarnation, NodeId};
+use tollgate_core::base::ids::{Incarnation, NodeId};
+use tollgate_core::ledger::admin;
 use tollgate_core::ledger::billing::stored::BillingKey;
 use tollgate_core::ledger::records::{self, Record, RecordKey};
 use tollgate_core::ledger::{Alarm, Ledger};
-use tollgate_core::version::CLUSTER_VERSION;
+use tollgate_core::protocol::audit::AuditEntry;
+use tollgate_core::protocol::command::Command;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_wire::codec;
 
 pub use crate::raft::consensus::COMMAND_BYTES_MAX;
@@ -454,12 +454,12 @@ impl SharedLedger {
 pub(crate) mod tests {
     use super::*;
     use serde_bytes::Bytes;
-    use tollgate_core::account::Name;
-    use tollgate_core::admin::{AdminCommand, Change, Item};
-    use tollgate_core::calendar::StatedCalendar;
-    use tollgate_core::command::OpenNode;
-    use tollgate_core::ids::{Boot, Nonce};
-    use tollgate_core::time::LedgerTime;
+    use tollgate_core::base::ids::{Boot, Nonce};
+    use tollgate_core::base::time::LedgerTime;
+    use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
+    use tollgate_core::model::account::Name;
+    use tollgate_core::model::calendar::StatedCalendar;
+    use tollgate_core::protocol::command::OpenNode;
 
     fn batch(commands: &[Vec<u8>]) -> Vec<u8> {
         let commands = commands.iter().map(|bytes| Bytes::new(bytes)).collect();

@@ -13,7 +13,7 @@ use clap::{ColorChoice, CommandFactory, FromArgMatches, ValueEnum};
 use clap_complete::Shell;
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tollgate_core::version::CLUSTER_VERSION;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 
 /// The default log filter: Tollgate's own events, and only warnings from its dependencies.
 const LOG_DEFAULT: &str = "info,openraft=warn,quinn=warn,sled=warn";

@@ -6,8 +6,8 @@
 
 use rustls_pki_types::CertificateDer;
 use std::fmt;
-use tollgate_core::account::{Name, NameError};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::model::account::{Name, NameError};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 const SCHEME: &str = "tollgate://";

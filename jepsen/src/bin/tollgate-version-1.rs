@@ -2,7 +2,7 @@
 //! in place of an older release.
 
 use std::process::ExitCode;
-use tollgate_core::version::CLUSTER_VERSION_FIRST;
+use tollgate_core::protocol::version::CLUSTER_VERSION_FIRST;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

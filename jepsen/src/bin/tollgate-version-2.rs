@@ -2,7 +2,7 @@
 //! in place of an older release, because its routes and meters need that version.
 
 use std::process::ExitCode;
-use tollgate_core::version::CLUSTER_VERSION_2;
+use tollgate_core::protocol::version::CLUSTER_VERSION_2;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

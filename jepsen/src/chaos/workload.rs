@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::sync::Arc;
-use tollgate_core::account::Environment;
-use tollgate_core::credential::{self, RANDOM_BYTES};
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential::{self, RANDOM_BYTES};
 
 /// Name of the limit that every customer has, over all its keys.
 const LIMIT: &str = "calls";
@@ -511,7 +511,7 @@ impl Workload {
             ..
         } in keys
         {
-            let hex = tollgate_core::hex::encode(sha256);
+            let hex = tollgate_core::base::hex::encode(sha256);
             let _ = writeln!(
                 text,
                 "[[key]]\nid = \"{key}\"\nlicense = \"{license}\"\nsecret_sha256 = \"{hex}\""
@@ -605,8 +605,8 @@ pub(super) fn credential(customer: &str, random: &mut Random) -> (Arc<str>, Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::account::AccountId;
-    use tollgate_core::file::CatalogFile;
+    use tollgate_core::catalog::file::CatalogFile;
+    use tollgate_core::model::account::AccountId;
 
     #[test]
     fn the_files_are_valid_and_come_again() {

@@ -7,10 +7,10 @@
 
 use super::catalog;
 use std::collections::BTreeMap;
-use tollgate_core::command::UsageLine;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::usage::USAGE_HOURLY_HOURS;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::protocol::command::UsageLine;
 
 /// The name of this check.
 pub(super) const CHECK: &str = "I23 usage is booked when it happened";

@@ -8,11 +8,11 @@ use super::calendar::Counter;
 use super::naive::NaiveRow;
 use super::scenario::Scenario;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::AccountId;
 use tollgate_core::catalog::Overage;
 use tollgate_core::catalog::model::QUOTA_MAX;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::events::EventKind;
+use tollgate_core::model::account::AccountId;
 
 /// Stands for the start of overage where an event has a percentage.
 const OVERAGE: u8 = 0;

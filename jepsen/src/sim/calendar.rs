@@ -5,8 +5,8 @@
 
 use super::catalog;
 use super::scenario::LimitSpec;
-use tollgate_core::account::{AccountId, Window, WindowId};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::{AccountId, Window, WindowId};
 
 pub(super) const HOUR_MS: u64 = 3_600_000;
 

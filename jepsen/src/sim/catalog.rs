@@ -9,20 +9,22 @@ use super::licensing::METERS;
 use super::scenario::{LimitSpec, PLANS, Scenario};
 use super::shares::Limits;
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, AccountParts, Environment, Name, Per, Subject, WindowId};
-use tollgate_core::admin::{AdminCommand, Change, Item};
-use tollgate_core::calendar::{StatedCalendar, Zone, ZoneRule};
+use tollgate_core::base::ids::Units;
 use tollgate_core::catalog::{
     Allowance, Limit, OnSwitch, OnUnavailable, Pace, PepperId, Quota, SecretMac,
 };
-use tollgate_core::command::Command;
-use tollgate_core::credit::{Expiry, NewCredit};
-use tollgate_core::ids::Units;
-use tollgate_core::message::PrincipalLimit;
+use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
+use tollgate_core::model::account::{
+    AccountId, AccountParts, Environment, Name, Per, Subject, WindowId,
+};
+use tollgate_core::model::calendar::{StatedCalendar, Zone, ZoneRule};
+use tollgate_core::model::rate::Rate;
+use tollgate_core::model::terms::{AfterCrash, LimitTerms, Meter, PlanTerms};
+use tollgate_core::protocol::command::Command;
+use tollgate_core::protocol::credit::{Expiry, NewCredit};
 use tollgate_core::protocol::item::TaggedItem;
-use tollgate_core::rate::Rate;
-use tollgate_core::terms::{AfterCrash, LimitTerms, Meter, PlanTerms};
-use tollgate_core::version::CLUSTER_VERSION;
+use tollgate_core::protocol::message::PrincipalLimit;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 
 /// The meter of every limit, except for quotas in runs with the licensing model.
 pub(super) const METER: &str = "requests";

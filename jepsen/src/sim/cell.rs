@@ -3,9 +3,9 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use tollgate_core::ids::Units;
-use tollgate_core::lessee::{self, Refusal};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::quota::lessee::{self, Refusal};
 
 #[derive(Debug)]
 struct Numbers {

@@ -9,9 +9,9 @@ use super::network::Actor;
 use super::situations::Situation;
 use super::wire::Wire;
 use super::world::World;
-use tollgate_core::command::{Command, Entry};
-use tollgate_core::drift::Marks;
-use tollgate_core::ids::Revision;
+use tollgate_core::base::ids::Revision;
+use tollgate_core::protocol::command::{Command, Entry};
+use tollgate_core::shares::drift::Marks;
 
 /// A change is known to every connected edge within so long.
 const KNOWN_MS: u64 = 1000;

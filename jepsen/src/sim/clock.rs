@@ -5,7 +5,7 @@
 //! leader's defines ledger time, so the observer knows ledger time only as a [`Range`].
 
 use super::rng::Rng;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::time::{LedgerTime, Mono};
 
 /// Parts of a clock's pace: with so many it runs true.
 const TRUE: u64 = 100_000;

@@ -7,7 +7,7 @@ use super::network::Actor;
 use super::wire::Wire;
 use super::world::World;
 use std::collections::VecDeque;
-use tollgate_core::time::{LedgerClock, LedgerTime, Mono, Received, Sent};
+use tollgate_core::base::time::{LedgerClock, LedgerTime, Mono, Received, Sent};
 
 /// How long a proof holds, from the sending of its question.
 pub(super) const TTL_MS: u64 = 2000;

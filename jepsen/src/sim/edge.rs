@@ -19,15 +19,15 @@ use super::world::{Event, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::command::{OpenSession, OpenSessionReply};
-use tollgate_core::drift::Marks;
-use tollgate_core::ids::{Boot, Incarnation, LeaseNo, Nonce, Seq, SessionId, Units};
-use tollgate_core::lessee::{Cell as _, Lessee, Output};
-use tollgate_core::message::{SharesOutcome, SlotOutcome, SlotShares};
-use tollgate_core::reporter::Reporter;
-use tollgate_core::tariff::Tariff;
-use tollgate_core::time::{LedgerClock, LedgerTime, Mono, Received};
+use tollgate_core::base::ids::{Boot, Incarnation, LeaseNo, Nonce, Seq, SessionId, Units};
+use tollgate_core::base::time::{LedgerClock, LedgerTime, Mono, Received};
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::tariff::Tariff;
+use tollgate_core::protocol::command::{OpenSession, OpenSessionReply};
+use tollgate_core::protocol::message::{SharesOutcome, SlotOutcome, SlotShares};
+use tollgate_core::quota::lessee::{Cell as _, Lessee, Output};
+use tollgate_core::quota::reporter::Reporter;
+use tollgate_core::shares::drift::Marks;
 
 /// Pause between two measurements of the cells.
 const TICK_MS: u64 = 250;
@@ -384,7 +384,8 @@ impl World {
             let Some(output) = lessee.poll(mono) else {
                 return;
             };
-            let node = |id: tollgate_core::ids::NodeId| usize::try_from(id.0 - 1).unwrap_or(0);
+            let node =
+                |id: tollgate_core::base::ids::NodeId| usize::try_from(id.0 - 1).unwrap_or(0);
             match output {
                 Output::Lease { to, lease } => {
                     if edge.links[node(to)].boot.is_some() {
@@ -502,7 +503,7 @@ impl World {
         let Some(resolving) = edge.resolving.get_mut(&customer) else {
             return;
         };
-        let slot = tollgate_core::ids::Slot::of(&catalog::customer(customer));
+        let slot = tollgate_core::base::ids::Slot::of(&catalog::customer(customer));
         let owner = lessee.route(slot).and_then(|route| route.owner);
         let owner = owner.and_then(|(id, _)| usize::try_from(id.0 - 1).ok());
         // First the issuer, then whoever answers.

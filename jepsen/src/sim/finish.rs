@@ -11,12 +11,12 @@ use super::node::{Node, TIME_MS};
 use super::shares::Wants;
 use super::sleep::LONG_MS;
 use super::world::{Event, World};
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::Incarnation;
-use tollgate_core::issuer::Issuer;
+use tollgate_core::base::ids::Incarnation;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::lessee::Cell as _;
-use tollgate_core::terms::UNCAPPED;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::terms::UNCAPPED;
+use tollgate_core::quota::issuer::Issuer;
+use tollgate_core::quota::lessee::Cell as _;
 
 /// How long the cluster has to settle everything once all is healed.
 const SETTLE_MS: u64 = 30_000;

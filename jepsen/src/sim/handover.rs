@@ -11,7 +11,7 @@ use super::network::Actor;
 use super::situations::Situation;
 use super::world::{Event, World};
 use std::collections::BTreeSet;
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
 
 /// A node that leaves stops after so long, whoever has its slots by then.
 const LEAVE_DEADLINE_MS: u64 = 2000;

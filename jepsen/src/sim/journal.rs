@@ -2,8 +2,8 @@
 //! the others.
 
 use super::rng::Rng;
-use tollgate_core::ids::{Nonce, SessionId};
-use tollgate_core::reporter::JournalRecord;
+use tollgate_core::base::ids::{Nonce, SessionId};
+use tollgate_core::quota::reporter::JournalRecord;
 
 /// An edge's journal: the appended records, and how many of them are synced.
 #[derive(Clone, Debug, Default)]

@@ -9,7 +9,7 @@ use super::catalog;
 use super::network::Actor;
 use super::situations::Situation;
 use super::world::{Event, World};
-use tollgate_core::ids::{NodeId, Slot};
+use tollgate_core::base::ids::{NodeId, Slot};
 
 const SECOND_MS: u64 = 1000;
 const HOUR_MS: u64 = 3600 * SECOND_MS;

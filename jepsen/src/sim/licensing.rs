@@ -11,8 +11,8 @@ use super::windows::Open;
 use super::world::{Event, World};
 use std::rc::Rc;
 use tollgate_core::catalog::Overage;
-use tollgate_core::tariff::{Charge, Needs, Stage, Tariff};
-use tollgate_core::terms::UNCAPPED;
+use tollgate_core::model::tariff::{Charge, Needs, Stage, Tariff};
+use tollgate_core::model::terms::UNCAPPED;
 
 /// The meters. The quota at an index counts on the meter at the same index.
 pub(super) const METERS: [&str; 3] = ["requests", "tokens", "bytes"];

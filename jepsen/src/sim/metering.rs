@@ -9,12 +9,12 @@ use super::shares::Shares;
 use super::situations::Situation;
 use super::wire::Wire;
 use super::world::{Event, World};
-use tollgate_core::account::Environment;
-use tollgate_core::command::{ReportReply, UsageLine};
-use tollgate_core::ids::{Boot, Seq, SessionId};
-use tollgate_core::lessee::Cell as _;
-use tollgate_core::message::SessionAnswer;
-use tollgate_core::reporter::{self, JournalRecord, Reporter};
+use tollgate_core::base::ids::{Boot, Seq, SessionId};
+use tollgate_core::model::account::Environment;
+use tollgate_core::protocol::command::{ReportReply, UsageLine};
+use tollgate_core::protocol::message::SessionAnswer;
+use tollgate_core::quota::lessee::Cell as _;
+use tollgate_core::quota::reporter::{self, JournalRecord, Reporter};
 
 /// How often use that is in no report is written to the journal.
 pub(super) const JOURNAL_INTERVAL_MS: u64 = 1000;

@@ -7,8 +7,8 @@ use super::catalog;
 use super::edge::Edge;
 use super::licensing::{Costs, METERS};
 use std::collections::BTreeMap;
-use tollgate_core::command::UsageLine;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::protocol::command::UsageLine;
 
 /// The name of this check.
 pub(super) const CHECK: &str = "I10 each meter is billed once";

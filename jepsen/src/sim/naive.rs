@@ -13,16 +13,16 @@ use super::meters::Meters;
 use super::parts::{Parts, Switched};
 use super::refunds::Refunds;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::admin::{AdminCommand, Change};
-use tollgate_core::command::{
+use tollgate_core::base::ids::{Boot, Epoch, NodeId, Nonce, Seq, SessionId, Slot};
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::ledger::admin::{AdminCommand, Change};
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::command::{
     Assign, AssignReply, CloseSession, Command, Entry, LineOutcome, OpenNode, OpenNodeReply,
     OpenSession, OpenSessionReply, Position, PositionOutcome, PositionReply, Reply, Report,
     ReportReply, SpentLine,
 };
-use tollgate_core::ids::{Boot, Epoch, NodeId, Nonce, Seq, SessionId, Slot};
 use tollgate_core::protocol::losses::LossLine;
-use tollgate_core::time::LedgerTime;
 
 /// Units of a window can be had from so long before it begins …
 pub(super) const EARLY_MS: u64 = 60_000;

@@ -7,9 +7,9 @@ use super::scenario::Fault;
 use super::situations::Situation;
 use super::wire::Asker;
 use super::world::{Event, World};
-use tollgate_core::command::{Assign, Command, OpenSession};
-use tollgate_core::ids::{Incarnation, Slot};
-use tollgate_core::message::Lease;
+use tollgate_core::base::ids::{Incarnation, Slot};
+use tollgate_core::protocol::command::{Assign, Command, OpenSession};
+use tollgate_core::protocol::message::Lease;
 
 /// The end of a fault.
 #[derive(Clone, Debug)]

@@ -14,21 +14,23 @@ use super::wire::{Asker, Resolved, Routes, Wire};
 use super::world::{Event, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tollgate_core::catalog::Refusal;
-use tollgate_core::command::{
-    AssignReply, CloseSession, Command, OpenNode, OpenNodeReply, Reply, ReportReply,
+use tollgate_core::base::ids::{
+    Boot, Incarnation, LeaseNo, NodeId, Nonce, Revision, SessionId, Units,
 };
-use tollgate_core::divider::Divider;
-use tollgate_core::guarded_clock::GuardedClock;
-use tollgate_core::ids::{Boot, Incarnation, LeaseNo, NodeId, Nonce, Revision, SessionId, Units};
-use tollgate_core::issuer::{Issuer, Output, ResolveLease};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::catalog::Refusal;
+use tollgate_core::cluster::guarded_clock::GuardedClock;
+use tollgate_core::cluster::placement::{self, Released};
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::records::{Record, RecordKey};
-use tollgate_core::message::{LeaseAnswer, SessionAnswer};
-use tollgate_core::placement::{self, Released};
+use tollgate_core::protocol::command::{
+    AssignReply, CloseSession, Command, OpenNode, OpenNodeReply, Reply, ReportReply,
+};
+use tollgate_core::protocol::message::{LeaseAnswer, SessionAnswer};
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::quota::issuer::{Issuer, Output, ResolveLease};
+use tollgate_core::shares::divider::Divider;
 
 /// Pause between two looks of an issuer at its accounts.
 const TICK_MS: u64 = 100;
@@ -504,7 +506,7 @@ impl World {
     pub(super) fn acknowledge_early(
         &mut self,
         number: usize,
-        entry: &tollgate_core::command::Entry,
+        entry: &tollgate_core::protocol::command::Entry,
         proposals: &[Proposal],
     ) {
         if !tollgate_core::planted::acknowledge_before_commit() {

@@ -12,7 +12,7 @@ use super::situations::Situation;
 use super::wire::Wire;
 use super::world::{Event, World};
 use std::collections::BTreeMap;
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
 
 /// From a hitch to longer than any contact, confirmation or session of Raft lives.
 const LASTS_MS: [u64; 6] = [100, 300, 900, 2500, 6000, 12_000];

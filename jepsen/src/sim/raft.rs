@@ -12,7 +12,7 @@ use super::wire::{Asker, Wire};
 use super::world::{Event, World};
 use std::collections::VecDeque;
 use std::rc::Rc;
-use tollgate_core::command::{Command, Entry};
+use tollgate_core::protocol::command::{Command, Entry};
 
 /// How long after a leader's loss another is elected.
 const ELECTION_MS: (u64, u64) = (250, 900);

@@ -9,11 +9,11 @@ use super::scenario::Scenario;
 use super::situations::Situation;
 use super::world::World;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::AccountId;
-use tollgate_core::command::{Command, Entry};
-use tollgate_core::ids::Boot;
-use tollgate_core::lessee::Cell as _;
-use tollgate_core::message::Recall;
+use tollgate_core::base::ids::Boot;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::command::{Command, Entry};
+use tollgate_core::protocol::message::Recall;
+use tollgate_core::quota::lessee::Cell as _;
 
 /// What the observer knows about crashes and refunds.
 #[derive(Default)]
@@ -58,7 +58,7 @@ impl Edge {
     pub(super) fn handle_recall(
         &mut self,
         now: u64,
-        from: (tollgate_core::ids::NodeId, Boot),
+        from: (tollgate_core::base::ids::NodeId, Boot),
         recall: &Recall,
     ) {
         let (mono, account) = (self.mono(now), &recall.account);

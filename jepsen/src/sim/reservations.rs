@@ -10,8 +10,8 @@ use super::situations::Situation;
 use super::windows::Open;
 use super::world::{Event, World};
 use std::collections::BTreeMap;
-use tollgate_core::account::AccountId;
-use tollgate_core::time::Mono;
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::AccountId;
 
 /// How often a check of the load only reserves, in runs where some do.
 const RESERVES_PER_MILLE: u64 = 300;

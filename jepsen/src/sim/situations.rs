@@ -6,7 +6,7 @@
 
 use super::catalog;
 use super::world::World;
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
 
 macro_rules! situations {
     ($($(#[$doc:meta])* $name:ident: $words:literal),* $(,)?) => {

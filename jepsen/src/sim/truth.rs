@@ -14,12 +14,12 @@ use super::scenario::{PLANS, Scenario};
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use tollgate_core::account::AccountId;
-use tollgate_core::command::{Command, Entry, Reply, Report};
-use tollgate_core::ids::{Seq, SessionId};
+use tollgate_core::base::ids::{Seq, SessionId};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::accounts::Row;
 use tollgate_core::ledger::{Alarm, Ledger};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::command::{Command, Entry, Reply, Report};
 
 /// Of a limit, this part (0.1 %) may be in use at edges when a check is refused.
 const KEEP_PART: u64 = 1000;

@@ -7,9 +7,9 @@
 
 use super::situations::Situation;
 use super::world::{Event, World};
-use tollgate_core::guarded_clock::{AGREE_MS, GuardedClock};
-use tollgate_core::ids::NodeId;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::cluster::guarded_clock::{AGREE_MS, GuardedClock};
 
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;

@@ -10,10 +10,10 @@ use super::edge::Edge;
 use super::world::World;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::lessee::{Cell as _, Fate};
-use tollgate_core::message::Principal;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::message::Principal;
+use tollgate_core::quota::lessee::{Cell as _, Fate};
 
 /// Units of the next window are asked for from so long before it begins.
 const EARLY_MS: u64 = 60_000;

@@ -5,14 +5,14 @@ use super::confirm::Proof;
 use super::handover::GivenUp;
 use super::network::Actor;
 use std::sync::Arc;
-use tollgate_core::command::{Command, OpenSession, OpenSessionReply, Reply, Report};
-use tollgate_core::ids::{Boot, LeaseNo, Revision, Seq, SessionId, Units};
-use tollgate_core::message::{
+use tollgate_core::base::ids::{Boot, LeaseNo, Revision, Seq, SessionId, Units};
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::terms::CallerTerms;
+use tollgate_core::protocol::command::{Command, OpenSession, OpenSessionReply, Reply, Report};
+use tollgate_core::protocol::message::{
     Demand, Held, Lease, LeaseAnswer, Principal, Recall, Route, SessionAnswer, Shares, SlotAnswer,
     Standing,
 };
-use tollgate_core::terms::CallerTerms;
-use tollgate_core::time::{LedgerTime, Mono};
 
 /// A message on its way between two processes; dropped when its receiver started anew meanwhile.
 #[derive(Clone, Debug)]

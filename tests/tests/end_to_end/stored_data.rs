@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
-use tollgate_core::version::CLUSTER_VERSION;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_ports::Ports;
 
 /// The ports in the archives. The members' addresses are part of the stored data, so they are fixed.

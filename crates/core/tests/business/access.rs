@@ -1,26 +1,26 @@
 //! Admin tokens and four-eyes approval, as the ledger enforces them.
 
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::admin::access::{
+use tollgate_core::base::ids::Incarnation;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::file::CatalogFile;
+use tollgate_core::catalog::{PepperId, SecretMac};
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::access::{
     REQUEST_RECORDS_MAX, REQUEST_TTL_MS, REQUESTS_MAX, REQUESTS_PER_PERSON_MAX,
 };
-use tollgate_core::admin::{AdminCommand, AdminReply, Change, Item, items_hash, parts};
-use tollgate_core::catalog::{PepperId, SecretMac};
-use tollgate_core::command::{Command, Reply};
-use tollgate_core::credit::NewCredit;
-use tollgate_core::file::CatalogFile;
-use tollgate_core::ids::Incarnation;
-use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item, items_hash, parts};
+use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::protocol::access::{
     AccessChange, AccessReply, AdminRole, NewToken, ResourceKind as Kind,
 };
+use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::credentials::KeyChange;
+use tollgate_core::protocol::credit::NewCredit;
 use tollgate_core::protocol::delivery::{
     DestinationAction, DestinationChange, DestinationId, DestinationKind, Format, Settings,
 };
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
-use tollgate_core::version::CLUSTER_VERSION;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 
 use serde_json::{Value, json};
 

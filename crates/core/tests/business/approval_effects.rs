@@ -6,22 +6,22 @@ use proptest::sample::{select, subsequence};
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use serde_json::{Value, json};
 use std::mem::discriminant;
-use tollgate_core::account::Environment;
-use tollgate_core::admin::access::AccessKey;
-use tollgate_core::admin::{AdminReply, Change, items_hash};
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::catalog::{CatalogKey, LicenseStatus};
-use tollgate_core::command::Command;
-use tollgate_core::credential;
-use tollgate_core::credit::NewCredit;
-use tollgate_core::ids::Slot;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::access::AccessKey;
+use tollgate_core::ledger::admin::{AdminReply, Change, items_hash};
 use tollgate_core::ledger::records::RecordKey;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::credential;
 use tollgate_core::model::labels::LabelOwner;
 use tollgate_core::protocol::access::{AccessChange, AccessReply, ResourceKind as Kind};
+use tollgate_core::protocol::command::Command;
+use tollgate_core::protocol::credit::NewCredit;
 use tollgate_core::protocol::seats::{SeatAsk, SeatAsks, SeatId, SeatIntent};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::version::{CLUSTER_VERSION, CLUSTER_VERSION_3};
+use tollgate_core::protocol::version::{CLUSTER_VERSION, CLUSTER_VERSION_3};
 
 /// Adds fields to an entry of a catalog file.
 fn with(mut entry: Value, fields: &Value) -> Value {

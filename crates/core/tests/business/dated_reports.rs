@@ -2,20 +2,20 @@
 //! reported.
 
 use std::collections::BTreeSet;
-use tollgate_core::account::{Environment, Name, Window};
-use tollgate_core::admin::{AdminCommand, Change, Item};
-use tollgate_core::calendar::{Calendar, StatedCalendar, ZoneRule};
+use tollgate_core::base::ids::{Boot, Incarnation, Nonce, Seq, SessionId};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::catalog::{PepperId, SecretMac};
-use tollgate_core::command::{
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
+use tollgate_core::model::account::{Environment, Name, Window};
+use tollgate_core::model::calendar::{Calendar, StatedCalendar, ZoneRule};
+use tollgate_core::protocol::command::{
     Command, Entry, OpenSession, OpenSessionReply, Reply, Report, ReportReply, UsageLine,
 };
-use tollgate_core::ids::{Boot, Incarnation, Nonce, Seq, SessionId};
-use tollgate_core::ledger::Ledger;
-use tollgate_core::message::SessionAnswer;
+use tollgate_core::protocol::message::SessionAnswer;
 use tollgate_core::protocol::report_date::{QUARTER_MS, ReportDate};
-use tollgate_core::reporter::{EARLIER_LINES_MAX, JournalRecord, Reporter};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::quota::reporter::{EARLIER_LINES_MAX, JournalRecord, Reporter};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The hour in which every report arrives, at the start of 2027.

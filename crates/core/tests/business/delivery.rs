@@ -1,22 +1,22 @@
 //! The cursors of webhooks, and the events about expiry.
 
 use std::collections::BTreeMap;
-use tollgate_core::account::Name;
-use tollgate_core::admin::{AdminCommand, AdminReply, Change};
+use tollgate_core::base::ids::Incarnation;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::catalog::{PepperId, SecretMac};
-use tollgate_core::command::{Command, Entry, Reply};
-use tollgate_core::file::CatalogFile;
-use tollgate_core::ids::Incarnation;
-use tollgate_core::key_details::SealedSecret;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change};
 use tollgate_core::ledger::delivery::Progress;
 use tollgate_core::ledger::expiry::NOTICES_PER_TICK_MAX;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::key_details::SealedSecret;
+use tollgate_core::protocol::command::{Command, Entry, Reply};
 use tollgate_core::protocol::delivery::{
     DeliveryReport, DestinationAction, DestinationChange, DestinationId, DestinationKind, Format,
     NewSecret, Rejected, Settings,
 };
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
 
 const HOUR_MS: u64 = 3_600_000;
 /// The hour at which 2027 starts, which is day 0 of every test.

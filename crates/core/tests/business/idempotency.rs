@@ -2,14 +2,14 @@
 
 use crate::access::{World, apply, assert_done, assert_says, name, new_key, pending};
 use serde_json::json;
-use tollgate_core::admin::{AdminReply, Change, REPLIES_MAX};
 use tollgate_core::catalog::{CatalogKey, LicenseStatus};
-use tollgate_core::command::Command;
-use tollgate_core::credit::{Expiry, NewCredit};
+use tollgate_core::ledger::admin::{AdminReply, Change, REPLIES_MAX};
 use tollgate_core::ledger::credits::CREDIT_RETENTION_MS;
 use tollgate_core::ledger::records::RecordKey;
 use tollgate_core::protocol::access::{AdminRole, ResourceKind as Kind};
-use tollgate_core::version::{CLUSTER_VERSION, CLUSTER_VERSION_3};
+use tollgate_core::protocol::command::Command;
+use tollgate_core::protocol::credit::{Expiry, NewCredit};
+use tollgate_core::protocol::version::{CLUSTER_VERSION, CLUSTER_VERSION_3};
 
 const CREDIT_LIFETIME_MS: u64 = 30 * 24 * 3_600_000;
 

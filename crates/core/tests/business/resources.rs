@@ -1,15 +1,15 @@
 //! Names and metadata, and the guard on changes of single resources.
 
 use serde_json::{Value, json};
-use tollgate_core::account::Name;
-use tollgate_core::admin::{AdminCommand, AdminReply, Change, Item};
-use tollgate_core::command::{Command, Reply};
-use tollgate_core::file::CatalogFile;
-use tollgate_core::ids::Incarnation;
+use tollgate_core::base::ids::Incarnation;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::resources::{Guard, ResourceItem};
-use tollgate_core::time::LedgerTime;
-use tollgate_core::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
+use tollgate_core::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
 
 fn send(ledger: &mut Ledger, change: Change) -> AdminReply {
     let command = AdminCommand {

@@ -2,12 +2,14 @@
 //! earlier sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::Name;
-use tollgate_core::command::{Command, Entry, OpenSession, OpenSessionReply, Reply, Report};
-use tollgate_core::ids::{Boot, Incarnation, NodeId, Nonce, Seq, SessionId};
+use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Nonce, Seq, SessionId};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::sessions::SESSION_RETENTION_MS;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::command::{
+    Command, Entry, OpenSession, OpenSessionReply, Reply, Report,
+};
 
 const BACKUP_TIME: LedgerTime = LedgerTime(1_800_000_000_000);
 

@@ -2,26 +2,28 @@
 
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::admin::{AdminCommand, AdminReply, Change};
+use tollgate_core::base::hex;
+use tollgate_core::base::ids::{Boot, Incarnation, Nonce, SessionId};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::catalog::{PepperId, SecretMac};
-use tollgate_core::command::{Command, Entry, OpenSession, Reply, Report, SpentLine, UsageLine};
-use tollgate_core::credit::NewCredit;
-use tollgate_core::file::CatalogFile;
-use tollgate_core::hex;
-use tollgate_core::ids::{Boot, Incarnation, Nonce, SessionId};
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change};
 use tollgate_core::ledger::billing::archive::ArchiveEntry;
 use tollgate_core::ledger::billing::sealing::{SEALED_AT_ONCE_MAX, UsageRecord};
 use tollgate_core::ledger::billing::split::MeterUsage;
 use tollgate_core::ledger::billing::statement::{CLOSED_PER_TICK_MAX, Line, Statement};
 use tollgate_core::ledger::billing::stored::{BillingKey, BillingRecord};
 use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::model::account::{AccountId, Name};
 use tollgate_core::protocol::access::{AccessChange, AccessReply, AdminRole, ResourceKind};
 use tollgate_core::protocol::billing::{BillingChange, Part};
+use tollgate_core::protocol::command::{
+    Command, Entry, OpenSession, Reply, Report, SpentLine, UsageLine,
+};
+use tollgate_core::protocol::credit::NewCredit;
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -87,7 +89,7 @@ impl Book {
 
     /// Adds licenses, each with a live key `ID-live` and a test key `ID-test`.
     fn add_licenses(&mut self, ids: &[String]) {
-        use tollgate_core::account::Environment::{Live, Test};
+        use tollgate_core::model::account::Environment::{Live, Test};
         for (id, number) in ids.iter().zip(0_u16..) {
             self.apply(&format!(
                 "[[license]]\nid = '{id}'\ncustomer = 'acme'\nplan = 'p'\n"
@@ -96,7 +98,7 @@ impl Book {
                 let mut hmac = [environment as u8; 32];
                 hmac[..2].copy_from_slice(&number.to_le_bytes());
                 let pepper = PepperId(1);
-                tollgate_core::admin::Item::Key {
+                tollgate_core::ledger::admin::Item::Key {
                     id: name(&format!("{id}-{environment}")),
                     license: name(id),
                     environment,
@@ -662,7 +664,7 @@ fn a_meter_that_only_a_plan_names_can_be_corrected() {
         .clone();
     (limits[0].name, limits[0].meter) = (name("tokens"), name("tokens"));
     let id = name("p");
-    let items = vec![tollgate_core::admin::Item::Plan { id, limits }];
+    let items = vec![tollgate_core::ledger::admin::Item::Plan { id, limits }];
     book.change(Change::Apply { items });
     book.change(Change::RaiseClusterVersion { to: 3 });
     let of = |meter| BillingChange::Correct {

@@ -4,27 +4,29 @@
 
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use tollgate_core::account::{AccountId, Environment, Name, Per, Window, WindowId};
-use tollgate_core::admin::{AdminCommand, AdminReply, Change, Item};
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{
+    Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce, SessionId, Slot, Units,
+};
+use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::catalog::{
     Allowance, LicenseStatus, Limit, OnUnavailable, Overage, PepperId, Quota, SecretMac,
 };
-use tollgate_core::command::{
-    Assign, Command, Entry, OpenNode, OpenSession, Position, PositionLine, Reply, Report, SpentLine,
-};
-use tollgate_core::credit::{Expiry, NewCredit};
-use tollgate_core::ids::{
-    Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce, SessionId, Slot, Units,
-};
-use tollgate_core::issuer::{Issuer, Output};
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::ledger::credits::{CREDIT_RETENTION_MS, CREDITS_PER_CUSTOMER_MAX};
 use tollgate_core::ledger::events::EventKind;
-use tollgate_core::message::{AnswerLine, Lease, LeaseLine, LeaseState, SlotLease, SlotOutcome};
+use tollgate_core::model::account::{AccountId, Environment, Name, Per, Window, WindowId};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::terms::{LimitTerms, PlanTerms, UNCAPPED};
+use tollgate_core::protocol::command::{
+    Assign, Command, Entry, OpenNode, OpenSession, Position, PositionLine, Reply, Report, SpentLine,
+};
+use tollgate_core::protocol::credit::{Expiry, NewCredit};
 use tollgate_core::protocol::item::TaggedItem;
-use tollgate_core::terms::{LimitTerms, PlanTerms, UNCAPPED};
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::protocol::message::{
+    AnswerLine, Lease, LeaseLine, LeaseState, SlotLease, SlotOutcome,
+};
+use tollgate_core::quota::issuer::{Issuer, Output};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The first hour of every test.

@@ -5,24 +5,26 @@
 
 use std::cell::Cell as Number;
 use std::rc::Rc;
-use tollgate_core::account::{
+use tollgate_core::base::ids::{
+    Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Revision, Slot, Units,
+};
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, Overage, Quota};
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
+use tollgate_core::model::account::{
     AccountId, AccountParts, Environment, Name, Per, Subject, Window, WindowId,
 };
-use tollgate_core::admin::{AdminCommand, Change, Item};
-use tollgate_core::calendar::StatedCalendar;
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, Overage, Quota};
-use tollgate_core::command::{
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{
     Assign, Command, Entry, OpenNode, OpenSession, Position, PositionReply, Reply,
 };
-use tollgate_core::ids::{Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Revision, Slot, Units};
-use tollgate_core::issuer::{Issuer, Output, ResolveLease};
-use tollgate_core::ledger::Ledger;
-use tollgate_core::lessee::{self, Cell as _, Lessee, Refusal};
-use tollgate_core::message::{
+use tollgate_core::protocol::message::{
     AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, Route, SlotAnswer,
     SlotLease, SlotOutcome,
 };
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::quota::issuer::{Issuer, Output, ResolveLease};
+use tollgate_core::quota::lessee::{self, Cell as _, Lessee, Refusal};
 
 const NODE: NodeId = NodeId(1);
 

@@ -6,16 +6,13 @@
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Environment, Name, Per};
-use tollgate_core::admin::{AdminCommand, AdminReply, Census, Change, Item};
-use tollgate_core::calendar::StatedCalendar;
-use tollgate_core::catalog::{Allowance, LicenseStatus, Limit, OnUnavailable, PepperId, SecretMac};
-use tollgate_core::command::{
-    Assign, Attendance, CloseSession, Command, Entry, NamePepperReply, OpenNode, OpenSession,
-    OpenSessionReply, Position, PositionLine, Reply, Report, ReportReply, SpentLine, UsageLine,
+use tollgate_core::base::ids::{
+    Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId, Slot, Units,
 };
-use tollgate_core::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId, Slot, Units};
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::{Allowance, LicenseStatus, Limit, OnUnavailable, PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Census, Change, Item};
 use tollgate_core::ledger::records::{
     CLUSTER_VERSION, Record, RecordKey, RestoreError, USAGE_KEYS_PER_HOUR_MAX,
 };
@@ -26,7 +23,12 @@ use tollgate_core::ledger::usage::{
     USAGE_FOLDED_PER_TICK_MAX, USAGE_HOURLY_HOURS, USAGE_RETENTION_HOURS,
     USAGE_RETIRED_PER_TICK_MAX,
 };
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::account::{AccountId, Environment, Name, Per};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{
+    Assign, Attendance, CloseSession, Command, Entry, NamePepperReply, OpenNode, OpenSession,
+    OpenSessionReply, Position, PositionLine, Reply, Report, ReportReply, SpentLine, UsageLine,
+};
 
 const HOUR_MS: u64 = 3_600_000;
 

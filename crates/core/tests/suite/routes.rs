@@ -4,8 +4,8 @@
 
 use proptest::prelude::*;
 use std::sync::Arc;
-use tollgate_core::account::Name;
-use tollgate_core::routes::{Conflict, NoRoute, Pattern, Route, Router};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::routes::{Conflict, NoRoute, Pattern, Route, Router};
 
 /// Each route is named by its position, as `r0`, `r1` and so on. `/healthz` is public.
 fn router(patterns: &[impl AsRef<str>]) -> Result<Router, Conflict> {

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
-use tollgate_core::account::Name;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::model::account::Name;
 use tollgate_wire::address::{ADDRESS, is_address};
 use tollgate_wire::tls::TlsFiles;
 
@@ -40,28 +40,28 @@ pub struct EdgeConfig {
     /// `Status::journal_late` counts the times that it did not hold.
     #[serde(
         default = "second",
-        deserialize_with = "tollgate_core::duration::deserialize"
+        deserialize_with = "tollgate_core::base::duration::deserialize"
     )]
     pub journal_interval: Duration,
     /// How long usage is summed before it is reported: 100 ms to 30 s, default 1 s. With a shorter
     /// time the ledger learns of usage sooner, but each report is an entry in the Raft log.
     #[serde(
         default = "second",
-        deserialize_with = "tollgate_core::duration::deserialize"
+        deserialize_with = "tollgate_core::base::duration::deserialize"
     )]
     pub report_spacing: Duration,
     /// How often the edge asks each node whether its cached data is current: 100 ms to 2 s, default
     /// 1 s.
     #[serde(
         default = "second",
-        deserialize_with = "tollgate_core::duration::deserialize"
+        deserialize_with = "tollgate_core::base::duration::deserialize"
     )]
     pub keepalive: Duration,
     /// How long a check may wait for a caller or units that the edge does not have: 10 ms to 1 m.
     /// The default of 2 s is longer than another node needs to take over a slot.
     #[serde(
         default = "cold_deadline",
-        deserialize_with = "tollgate_core::duration::deserialize"
+        deserialize_with = "tollgate_core::base::duration::deserialize"
     )]
     pub cold_deadline: Duration,
     /// How long cached data is trusted without confirmation from a node: 2 s to 10 m, default 30 s.
@@ -69,7 +69,7 @@ pub struct EdgeConfig {
     /// the caller's limits fail open (`on_unavailable`).
     #[serde(
         default = "max_stale",
-        deserialize_with = "tollgate_core::duration::deserialize"
+        deserialize_with = "tollgate_core::base::duration::deserialize"
     )]
     pub max_stale: Duration,
 }

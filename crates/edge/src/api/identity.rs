@@ -3,8 +3,8 @@
 use super::Reason;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tollgate_core::account::Name;
-use tollgate_core::identity::{IdentityDigest, Lookup};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::identity::{IdentityDigest, Lookup};
 
 /// The result of authenticating a request by something other than a key, such as an access token or a
 /// signature. Attach it with [`Request::authenticated`](super::Request::authenticated).

@@ -1,10 +1,10 @@
 //! The result of a check: its [`Verdict`], its [`Reason`] and the state of the caller's limits.
 
 use std::fmt;
-use tollgate_core::account::Name;
+use tollgate_core::base::ids::{Revision, Units};
 use tollgate_core::catalog::Overage;
-use tollgate_core::ids::{Revision, Units};
-use tollgate_core::terms::PLAN_LIMITS_MAX;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::terms::PLAN_LIMITS_MAX;
 
 macro_rules! words {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal,)* }) => {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::SystemTime;
-use tollgate_core::ids::{Boot, NodeId, Revision, SessionId, Units};
+use tollgate_core::base::ids::{Boot, NodeId, Revision, SessionId, Units};
 
 /// The state of an edge's session with the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

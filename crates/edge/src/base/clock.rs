@@ -17,7 +17,7 @@ use portable as system;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tollgate_core::time::Mono;
+use tollgate_core::base::time::Mono;
 
 /// How far [`of_checks`] may lag behind [`now`], in ms. Code that compares it with a strict
 /// deadline must move the deadline forward by this much.

@@ -12,12 +12,12 @@ use crate::principal::{Caller, Charge, Principal, credential};
 use arc_swap::Guard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tollgate_core::account::Environment;
-use tollgate_core::ids::Slot;
-use tollgate_core::routes::{Route, Router};
-use tollgate_core::subject::Named;
-use tollgate_core::tariff::{Denied, Needs, Stage};
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::routes::{Route, Router};
+use tollgate_core::model::subject::Named;
+use tollgate_core::model::tariff::{Denied, Needs, Stage};
 
 /// Keeps the results of lookups alive without counting references.
 #[derive(Default)]

@@ -9,10 +9,10 @@ use crate::principal::{
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use tollgate_core::account::Name;
-use tollgate_core::share::ASK_TTL_MS;
-use tollgate_core::tariff::Stage;
-use tollgate_core::time::Mono;
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::share::ASK_TTL_MS;
+use tollgate_core::model::tariff::Stage;
 
 /// How many requests each shadow limit would have refused, by plan and limit. The catalog bounds
 /// the number of entries.

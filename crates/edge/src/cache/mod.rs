@@ -33,11 +33,11 @@ use seats::SeatCache;
 use source_limiter::SourceLimiter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use tollgate_core::identity::AcceptedCredentials;
-use tollgate_core::ids::{Incarnation, Revision, Slot};
+use tollgate_core::base::ids::{Incarnation, Revision, Slot};
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::identity::AcceptedCredentials;
+use tollgate_core::model::routes::Router;
 use tollgate_core::protocol::seats::SeatIntent;
-use tollgate_core::routes::Router;
-use tollgate_core::time::{LedgerTime, Mono};
 
 /// The most principals in the cache. Beyond that, the least recently used one is evicted.
 pub(crate) const PRINCIPALS_MAX: usize = 1_000_000;
@@ -349,15 +349,17 @@ mod tests {
     use crate::cells::share::End;
     use crate::principal::Parts;
     use crate::principal::testing::{OWN, info, principal};
-    use tollgate_core::account::{Window, WindowId};
-    use tollgate_core::calendar::Calendar;
+    use tollgate_core::base::ids::Units;
     use tollgate_core::catalog::{Allowance, OnUnavailable, Pace};
-    use tollgate_core::ids::Units;
-    use tollgate_core::lessee::{Cell as _, Refusal};
-    use tollgate_core::message::{LeaseState, Principal as PrincipalInfo, PrincipalLimit};
-    use tollgate_core::rate::Rate;
-    use tollgate_core::share::Share;
-    use tollgate_core::sharer::{Cell as _, Deadline as _, Refused};
+    use tollgate_core::model::account::{Window, WindowId};
+    use tollgate_core::model::calendar::Calendar;
+    use tollgate_core::model::rate::Rate;
+    use tollgate_core::model::share::Share;
+    use tollgate_core::protocol::message::{
+        LeaseState, Principal as PrincipalInfo, PrincipalLimit,
+    };
+    use tollgate_core::quota::lessee::{Cell as _, Refusal};
+    use tollgate_core::shares::sharer::{Cell as _, Deadline as _, Refused};
 
     impl PrincipalCache {
         /// The first attempt at a check.

@@ -8,9 +8,9 @@ use crate::base::clock;
 use crate::principal::credential::Hash;
 use crate::principal::{Caller, Charge, LimitMask, Policy, Principal, Reserved};
 use std::sync::atomic::Ordering;
-use tollgate_core::ids::Slot;
-use tollgate_core::tariff::Stage;
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::tariff::Stage;
 
 impl PrincipalCache {
     /// Decides a request without its issuer. If it is admitted, that counts under `reason`.

@@ -6,8 +6,8 @@ use crate::base::clock;
 use crate::cells::quota::{EdgeCell, Refused};
 use crate::cells::share::ShareCell;
 use crate::principal::{Charge, LimitCell, PERMITS, PlanLimit, Principal, Shortfall};
-use tollgate_core::ids::Units;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::{LedgerTime, Mono};
 
 impl PrincipalCache {
     /// Turns a shortfall into a refusal, or into a miss if the limit's issuer may have more.

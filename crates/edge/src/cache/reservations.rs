@@ -11,11 +11,11 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tollgate_core::account::{AccountId, Environment, Name};
-use tollgate_core::command::UsageLine;
-use tollgate_core::ids::Units;
-use tollgate_core::tariff::Denied;
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::{AccountId, Environment, Name};
+use tollgate_core::model::tariff::Denied;
+use tollgate_core::protocol::command::UsageLine;
 
 /// The most open reservations at one edge. Further ones are refused as `unavailable`. Checks that
 /// run at the same moment can each exceed the bound by one.
@@ -466,7 +466,7 @@ mod tests {
     use super::*;
     use crate::principal::testing::{OWN, info, priced, principal};
     use crate::principal::{Parts, Policy, Priced, Principal};
-    use tollgate_core::lessee::Cell;
+    use tollgate_core::quota::lessee::Cell;
 
     fn hold(principal: &Arc<Principal>, units: Units) -> Reserved {
         let full = priced(principal, units);

@@ -11,8 +11,8 @@ use crate::principal::{Caller, Principal};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
+use tollgate_core::base::time::Mono;
 use tollgate_core::protocol::seats::SeatIntent;
-use tollgate_core::time::Mono;
 
 /// The capacity of the queue of answers that are in use and need renewing.
 const DUE_MAX: usize = 4096;

@@ -7,9 +7,9 @@ use crate::principal::Principal;
 use crate::principal::credential::{Hash, Presented};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tollgate_core::identity::AcceptedCredentials;
-use tollgate_core::ids::{Revision, Slot};
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::ids::{Revision, Slot};
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::identity::AcceptedCredentials;
 
 impl PrincipalCache {
     pub(crate) fn hash(&self, credential: &str) -> Hash {

@@ -8,10 +8,10 @@
 //! the bucket, it might have overflowed by that much. Buckets and credits together therefore never
 //! hold more than the burst, which keeps **invariant I4**.
 
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::Pace;
-use tollgate_core::ids::Units;
-use tollgate_core::share::most_by_another;
-use tollgate_core::time::Mono;
+use tollgate_core::model::share::most_by_another;
 
 /// A credit counts in this many parts of a unit, so that one unit an hour is one part a millisecond.
 const PARTS: u128 = 3_600_000;
@@ -122,7 +122,7 @@ impl Balance {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::rate::Bucket;
+    use tollgate_core::model::rate::Bucket;
 
     fn pace(rate: &str, burst: Units) -> Pace {
         let rate = rate.parse().unwrap();

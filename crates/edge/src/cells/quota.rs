@@ -7,10 +7,10 @@ use crate::base::clock::LATE_MS;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
-use tollgate_core::ids::Units;
-use tollgate_core::lessee::{Cell, Refusal};
-use tollgate_core::message::LeaseState;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::protocol::message::LeaseState;
+use tollgate_core::quota::lessee::{Cell, Refusal};
 use tollgate_counters::{CellRef, QuotaCell};
 
 /// No refusal is cached.

@@ -12,11 +12,11 @@ use crate::base::clock;
 use estimate::Rest;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::Pace;
-use tollgate_core::ids::Units;
-use tollgate_core::share::{CONTACT_TTL_MS, Share};
-use tollgate_core::sharer::{Cell, Deadline, Refused};
-use tollgate_core::time::Mono;
+use tollgate_core::model::share::{CONTACT_TTL_MS, Share};
+use tollgate_core::shares::sharer::{Cell, Deadline, Refused};
 use tollgate_counters::{Contacts, PLACES, PermitRef, Place, RateRef, RateShort};
 
 /// How often checks that do not wait tell the driver that an account lacks units, in ms. All
@@ -454,7 +454,7 @@ impl Cell for ShareCell {
 mod tests {
     use super::*;
 
-    use tollgate_core::rate::Rate;
+    use tollgate_core::model::rate::Rate;
     use tollgate_counters::LimitBlock;
 
     fn take(cell: &ShareCell, cost: u64) -> bool {

@@ -12,14 +12,14 @@ use crate::principal::credential::Hash;
 use crate::principal::{Caller, Parts};
 use std::sync::Arc;
 
-use tollgate_core::account::Name;
-use tollgate_core::drift::Marks;
-use tollgate_core::ids::{Boot, NodeId, Revision, Slot};
-use tollgate_core::message::{
+use tollgate_core::base::ids::{Boot, NodeId, Revision, Slot};
+use tollgate_core::base::time::Received;
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::message::{
     EdgeMessage, LeaseAnswer, LeaseState, NodeMessage, ResolveAnswer, ResolveOutcome, SlotAnswer,
     SlotOutcome,
 };
-use tollgate_core::time::Received;
+use tollgate_core::shares::drift::Marks;
 
 impl Driver {
     pub(super) fn handle_event(&mut self, now: Mono, event: Event) {
@@ -369,7 +369,11 @@ impl Driver {
     }
 
     /// Asks a node to close the session.
-    pub(super) fn send_close(&mut self, to: NodeId, last_seq: tollgate_core::ids::Seq) -> bool {
+    pub(super) fn send_close(
+        &mut self,
+        to: NodeId,
+        last_seq: tollgate_core::base::ids::Seq,
+    ) -> bool {
         self.nodes
             .send(to, Stream::Report, EdgeMessage::CloseSession { last_seq })
     }
@@ -381,8 +385,8 @@ mod tests {
     use super::*;
 
     use crate::principal::testing::info;
-    use tollgate_core::ids::Incarnation;
-    use tollgate_core::time::LedgerTime;
+    use tollgate_core::base::ids::Incarnation;
+    use tollgate_core::base::time::LedgerTime;
 
     #[test]
     fn a_guess_counts_once_even_if_its_answer_comes_after_it_was_abandoned() {

@@ -4,12 +4,12 @@
 use super::{Driver, Mono, Stream};
 use crate::cache::counts::CheckCounts;
 use std::collections::BTreeMap;
-use tollgate_core::account::Name;
-use tollgate_core::ids::NodeId;
-use tollgate_core::message::EdgeMessage;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::base::tagged::Advisory;
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_core::protocol::traffic::{CheckTotals, TRAFFIC_INTERVAL_MS};
-use tollgate_core::tagged::Advisory;
-use tollgate_core::version::EDGE_PROTOCOL_3;
+use tollgate_core::protocol::version::EDGE_PROTOCOL_3;
 
 /// What each node has been told about checks.
 #[derive(Default)]

@@ -12,10 +12,10 @@ use crate::cache::counts::Quiet;
 use crate::driver::journal::JournalEntry;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tollgate_core::command::ReportReply;
-use tollgate_core::ids::NodeId;
-use tollgate_core::lessee::Cell;
-use tollgate_core::message::SessionAnswer;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::protocol::command::ReportReply;
+use tollgate_core::protocol::message::SessionAnswer;
+use tollgate_core::quota::lessee::Cell;
 
 /// An unanswered request to close the session is sent to another node after this time.
 const CLOSE_AGAIN_MS: u64 = 500;
@@ -129,7 +129,7 @@ impl Driver {
             .reports
             .reporter
             .as_ref()
-            .map(tollgate_core::reporter::Reporter::last_seq);
+            .map(tollgate_core::quota::reporter::Reporter::last_seq);
         if let Some(to) = self.nodes.any(except)
             && self.send_close(to, last_seq.unwrap_or_default())
             && let Some(closing) = &mut self.closing

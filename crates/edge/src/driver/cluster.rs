@@ -19,10 +19,10 @@ use super::{Driver, Mono, Stream};
 use crate::cache::counts::Quiet;
 use crate::principal::Plans;
 use std::fmt;
-use tollgate_core::cluster_info::{ClusterId, ClusterInfo, MemberList};
-use tollgate_core::ids::{Boot, Incarnation, NodeId, Slot};
-use tollgate_core::lessee::Lessee;
-use tollgate_core::time::LedgerClock;
+use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Slot};
+use tollgate_core::base::time::LedgerClock;
+use tollgate_core::protocol::cluster_info::{ClusterId, ClusterInfo, MemberList};
+use tollgate_core::quota::lessee::Lessee;
 
 /// What tells two clusters of the same name apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

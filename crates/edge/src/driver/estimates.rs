@@ -12,14 +12,14 @@ use crate::cache::touched::Group;
 use crate::cells::share::ShareCell;
 use crate::principal::Caller;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{Boot, NodeId, Rev, Revision, Seq, Slot, Units};
-use tollgate_core::message::EdgeMessage;
+use tollgate_core::base::ids::{Boot, NodeId, Rev, Revision, Seq, Slot, Units};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::estimates::{
     ESTIMATE_ASKS_MAX, ESTIMATE_INTERVAL_MS, Estimate, EstimateAsk, EstimateAsks, Estimates,
 };
-use tollgate_core::tagged::Tagged;
-use tollgate_core::version::EDGE_PROTOCOL_2;
+use tollgate_core::protocol::message::EdgeMessage;
+use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
 
 /// The most accounts of busy callers that are refreshed in one second.
 const REFRESHED_MAX: usize = 2048;

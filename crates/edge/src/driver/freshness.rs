@@ -7,9 +7,9 @@
 //! paused, all earlier confirmations are discarded.
 
 use std::collections::BTreeMap;
-use tollgate_core::drift::{DriftCheck, Marks, Stood};
-use tollgate_core::ids::{Boot, NodeId, Revision};
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::{Boot, NodeId, Revision};
+use tollgate_core::base::time::Mono;
+use tollgate_core::shares::drift::{DriftCheck, Marks, Stood};
 
 /// The most confirmations that are kept for revisions that are not applied yet.
 const AHEAD_MAX: usize = 16;
@@ -174,7 +174,7 @@ impl Freshness {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::ids::Incarnation;
+    use tollgate_core::base::ids::Incarnation;
 
     fn revision(index: u64) -> Revision {
         Revision {

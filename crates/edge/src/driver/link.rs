@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
-use tollgate_core::account::Name;
-use tollgate_core::cluster_info::ClusterInfo;
-use tollgate_core::ids::{Boot, Incarnation, NodeId};
-use tollgate_core::lessee::LEASE_BYTES_MAX;
-use tollgate_core::message::{EdgeMessage, Hello, NodeMessage, Sender};
-use tollgate_core::reporter::REPORT_BYTES_MAX;
-use tollgate_core::tagged::Advisory;
-use tollgate_core::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOLS, agree_edge_protocol};
+use tollgate_core::base::ids::{Boot, Incarnation, NodeId};
+use tollgate_core::base::tagged::Advisory;
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::cluster_info::ClusterInfo;
+use tollgate_core::protocol::message::{EdgeMessage, Hello, NodeMessage, Sender};
+use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOLS, agree_edge_protocol};
+use tollgate_core::quota::lessee::LEASE_BYTES_MAX;
+use tollgate_core::quota::reporter::REPORT_BYTES_MAX;
 use tollgate_wire::codec::{self, DecodeError};
 use tollgate_wire::frame::{Class, FrameReadError, FrameReader, FrameWriter, PushError};
 use tollgate_wire::quic::{CloseCode, Connection, DialError, Dialer, Endpoint, Framed, Protocol};
@@ -398,9 +398,9 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::account::AccountId;
-    use tollgate_core::ids::{Epoch, LeaseNo, Slot};
-    use tollgate_core::message::{Lease, LeaseLine, SlotLease};
+    use tollgate_core::base::ids::{Epoch, LeaseNo, Slot};
+    use tollgate_core::model::account::AccountId;
+    use tollgate_core::protocol::message::{Lease, LeaseLine, SlotLease};
 
     fn lease(lines: usize) -> EdgeMessage {
         let account = AccountId::parse("live/acme/-/customer/daily/open").unwrap();

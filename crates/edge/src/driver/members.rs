@@ -10,8 +10,8 @@ use super::journal::{JournalEntry, KnownCluster};
 use super::link::Addresses;
 use super::{Driver, Mono};
 use crate::api::config::{NODES_MAX, NodeConfig};
-use tollgate_core::cluster_info::{Member, MemberList};
-use tollgate_core::tagged::Advisory;
+use tollgate_core::base::tagged::Advisory;
+use tollgate_core::protocol::cluster_info::{Member, MemberList};
 
 /// The nodes to dial: the seeds in their configured order, and then the other members.
 fn to_dial(seeds: &[NodeConfig], members: &[Member], all_seeds: bool) -> Vec<NodeConfig> {

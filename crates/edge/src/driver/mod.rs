@@ -78,16 +78,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
-use tollgate_core::account::AccountId;
-use tollgate_core::command::ManyNetworks;
-use tollgate_core::ids::{AskNo, Boot, NodeId, Nonce, Units};
-use tollgate_core::lessee::{Cell, Lessee, Output};
-use tollgate_core::message::EdgeMessage;
+use tollgate_core::base::ids::{AskNo, Boot, NodeId, Nonce, Units};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::{LedgerClock, Mono};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::subject::Named;
+use tollgate_core::protocol::command::ManyNetworks;
+use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_core::protocol::seats::SeatIntent;
-use tollgate_core::subject::Named;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::{LedgerClock, Mono};
-use tollgate_core::version::EDGE_PROTOCOL_2;
+use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
+use tollgate_core::quota::lessee::{Cell, Lessee, Output};
 use wait::{Waiters, reply};
 
 /// The capacity of the queue of requests from checks. Further requests are dropped.

@@ -6,8 +6,8 @@ use crate::api::status::NodeStatus;
 use crate::driver::link::Outbox;
 use std::collections::BTreeMap;
 use tokio::sync::mpsc::error::TrySendError;
-use tollgate_core::ids::{Boot, NodeId};
-use tollgate_core::message::EdgeMessage;
+use tollgate_core::base::ids::{Boot, NodeId};
+use tollgate_core::protocol::message::EdgeMessage;
 
 /// The stream that a message is sent on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

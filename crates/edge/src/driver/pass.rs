@@ -10,8 +10,8 @@ use super::{Driver, Mono};
 use crate::cache::touched::{Group, Marks};
 use crate::principal::Caller;
 use std::collections::BTreeSet;
-use tollgate_core::account::AccountId;
 use tollgate_core::catalog::Allowance;
+use tollgate_core::model::account::AccountId;
 
 /// Passes continue for this long after the last change, because some of its effects are reported only
 /// once a second.
@@ -195,9 +195,9 @@ mod tests {
     use super::*;
     use crate::api::CheckRequest;
     use crate::principal::testing::info;
-    use tollgate_core::ids::{Boot, SessionId};
-    use tollgate_core::lessee::Cell;
-    use tollgate_core::reporter::{JournalRecord, Reporter};
+    use tollgate_core::base::ids::{Boot, SessionId};
+    use tollgate_core::quota::lessee::Cell;
+    use tollgate_core::quota::reporter::{JournalRecord, Reporter};
 
     const CALLERS: usize = 4000;
 

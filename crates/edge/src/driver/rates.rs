@@ -13,12 +13,12 @@ use crate::principal::{Caller, OpenCells, PERMITS};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{AskNo, Boot, Slot, Units};
-use tollgate_core::lessee::Lessee;
-use tollgate_core::message::EdgeMessage;
-use tollgate_core::share::DIVIDE_MS;
-use tollgate_core::sharer::{AskEnd, Output, Refused, Sharer, Want};
+use tollgate_core::base::ids::{AskNo, Boot, Slot, Units};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::share::DIVIDE_MS;
+use tollgate_core::protocol::message::EdgeMessage;
+use tollgate_core::quota::lessee::Lessee;
+use tollgate_core::shares::sharer::{AskEnd, Output, Refused, Sharer, Want};
 
 /// An unused permit at another edge arrives within this time, because an edge keeps a scarce permit
 /// for a turn of one second. After this time, checks are refused without waiting. They are refused

@@ -18,12 +18,12 @@ use crate::principal::{Caller, MeterCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use std::sync::Arc;
-use tollgate_core::account::Name;
-use tollgate_core::command::UsageLine;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::command::UsageLine;
 
-use tollgate_core::subject::Named;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::subject::Named;
 
 /// A subject that is unused for this long is removed.
 pub(super) const IDLE_MS: u64 = 60_000;

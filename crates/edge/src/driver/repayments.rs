@@ -9,10 +9,10 @@ use super::rates::Rates;
 use super::wait::{DriverReply, Wake, reply};
 use crate::cells::share::ShareCell;
 use std::collections::BTreeMap;
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{AskNo, Units};
-use tollgate_core::share::DIVIDE_MS;
-use tollgate_core::sharer::{AskEnd, Refused, Want};
+use tollgate_core::base::ids::{AskNo, Units};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::share::DIVIDE_MS;
+use tollgate_core::shares::sharer::{AskEnd, Refused, Want};
 
 /// An instalment is at most the burst divided by this. An issuer grants all of an ask or nothing, so
 /// a larger one would have to wait for a bucket that other edges keep from filling.

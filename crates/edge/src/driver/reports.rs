@@ -13,16 +13,16 @@ use crate::cells::quota::EdgeCell;
 use crate::driver::journal::{Journal, JournalError, entries_of};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tollgate_core::account::AccountId;
-use tollgate_core::command::ReportReply;
-use tollgate_core::ids::{NodeId, Seq, Units};
-use tollgate_core::lessee::{Cell, Fate};
-use tollgate_core::message::{EdgeMessage, SessionAnswer};
+use tollgate_core::base::ids::{NodeId, Seq, Units};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::command::ReportReply;
+use tollgate_core::protocol::message::{EdgeMessage, SessionAnswer};
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::reporter::{Event, JournalRecord, Reporter};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
-use tollgate_core::version::{CLUSTER_VERSION_3, EDGE_PROTOCOL_3};
+use tollgate_core::protocol::version::{CLUSTER_VERSION_3, EDGE_PROTOCOL_3};
+use tollgate_core::quota::lessee::{Cell, Fate};
+use tollgate_core::quota::reporter::{Event, JournalRecord, Reporter};
 
 /// The pause before reports go to another node after one could not serve them.
 const ELSEWHERE_MS: u64 = 100;

@@ -9,9 +9,9 @@ use super::wait::Wake;
 use crate::cache::source_limiter::{OpenLookup, Source};
 use crate::principal::credential::{Hash, Presented};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use tollgate_core::ids::{Boot, LeaseNo, NodeId, Slot, Units};
-use tollgate_core::message::Resolve;
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::{Boot, LeaseNo, NodeId, Slot, Units};
+use tollgate_core::base::time::Mono;
+use tollgate_core::protocol::message::Resolve;
 
 /// The most credentials being resolved for checks at once. Further checks get no answer.
 pub(super) const RESOLVES_MAX: usize = 4096;

@@ -7,9 +7,9 @@
 use super::Driver;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tollgate_core::ids::{NodeId, Revision};
-use tollgate_core::message::ApiRoutes;
-use tollgate_core::routes::{ROUTES_MAX, Route, Router};
+use tollgate_core::base::ids::{NodeId, Revision};
+use tollgate_core::model::routes::{ROUTES_MAX, Route, Router};
+use tollgate_core::protocol::message::ApiRoutes;
 
 /// The routes that one node has sent last.
 #[derive(Default)]

@@ -7,7 +7,7 @@
 //! pass is a multiple of its duration, so that many accounts slow down the measuring and not the
 //! driver, but it is never so long that `journal_interval` is missed.
 
-use tollgate_core::time::Mono;
+use tollgate_core::base::time::Mono;
 
 /// How often cells are measured and usage is collected.
 pub(super) const OBSERVE_MS: u64 = 250;

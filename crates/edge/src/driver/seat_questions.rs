@@ -5,9 +5,9 @@ use super::Wake;
 use super::wait::WAITERS_MAX;
 use crate::principal::credential::Hash;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::Name;
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::seats::{SEAT_ASKS_MAX, SeatAsk, SeatId, SeatIntent};
-use tollgate_core::time::Mono;
 
 /// The most open questions.
 const QUESTIONS_MAX: usize = 16_384;
@@ -160,7 +160,7 @@ impl SeatQuestions {
 mod tests {
     use super::*;
     use tokio::sync::oneshot;
-    use tollgate_core::account::Environment;
+    use tollgate_core::model::account::Environment;
 
     fn seating(place: u64) -> Seating {
         let name = Name::new("acme").unwrap();

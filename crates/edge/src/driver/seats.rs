@@ -11,14 +11,14 @@ use super::{Driver, DriverReply, Wake};
 use crate::cache::seats::{SeatCache, SeatStatus, SeatView};
 use crate::principal::credential::Hash;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use tollgate_core::account::Name;
-use tollgate_core::ids::NodeId;
-use tollgate_core::message::EdgeMessage;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_core::protocol::seats::{
     SEAT_ASKS_MAX, SeatAnswer, SeatAnswers, SeatAsks, SeatIntent, SeatState,
 };
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::Mono;
 
 /// The most held seats in the cache. Beyond that, the one that expires first is evicted.
 const HELD_MAX: usize = 1_000_000;

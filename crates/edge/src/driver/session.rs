@@ -9,11 +9,11 @@ use super::journal::writer::{Step, Ticket};
 use super::{Driver, Mono, Stream};
 use crate::api::status::SessionState;
 use crate::driver::journal::{JournalEntry, Kept, entries_of};
-use tollgate_core::command::OpenSessionReply;
-use tollgate_core::ids::{Boot, Incarnation, NodeId, Nonce, Seq, SessionId};
+use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Nonce, Seq, SessionId};
 use tollgate_core::ledger::sessions::SESSION_RETENTION_MS;
-use tollgate_core::message::EdgeMessage;
-use tollgate_core::reporter::Reporter;
+use tollgate_core::protocol::command::OpenSessionReply;
+use tollgate_core::protocol::message::EdgeMessage;
+use tollgate_core::quota::reporter::Reporter;
 
 /// An unanswered request to open a session is sent to another node after this time.
 const OPEN_AGAIN_MS: u64 = 1000;
@@ -299,7 +299,7 @@ impl Driver {
         boot: Boot,
         last_seq: Seq,
         resumed: bool,
-    ) -> Result<(), tollgate_core::reporter::ResumeError> {
+    ) -> Result<(), tollgate_core::quota::reporter::ResumeError> {
         let journal = self.reports.writer.keeps_journal();
         match (
             &mut self.reports.reporter,

@@ -8,7 +8,7 @@ use super::wait::ANSWERS_MS;
 use super::{Driver, Mono};
 use crate::principal::CompiledPlan;
 use std::collections::BTreeMap;
-use tollgate_core::ids::{NodeId, Slot};
+use tollgate_core::base::ids::{NodeId, Slot};
 
 /// An issuer is silent if, when a round begins, this many rounds are unanswered and the first of
 /// them is [`ANSWERS_MS`] old.

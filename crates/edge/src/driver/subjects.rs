@@ -14,8 +14,8 @@ use crate::principal::credential::Hash;
 use crate::principal::subject::SUBJECTS_MAX;
 
 use crate::principal::Caller;
-use tollgate_core::ids::Units;
-use tollgate_core::subject::Named;
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::subject::Named;
 
 /// The most subjects that are updated in one step of the driver.
 const FOLLOWS_MAX: usize = 512;
@@ -139,13 +139,13 @@ mod tests {
     use crate::driver::registry::IDLE_MS;
     use crate::driver::testing::driver;
     use crate::principal::testing::info;
-    use tollgate_core::account::AccountId;
+    use tollgate_core::base::ids::{Boot, Epoch, NodeId, SessionId, Slot};
     use tollgate_core::catalog::OnUnavailable;
-    use tollgate_core::command::ReportReply;
-    use tollgate_core::ids::{Boot, Epoch, NodeId, SessionId, Slot};
-    use tollgate_core::lessee::Cell;
-    use tollgate_core::message::{Principal as PrincipalInfo, Route, SessionAnswer};
-    use tollgate_core::reporter::Reporter;
+    use tollgate_core::model::account::AccountId;
+    use tollgate_core::protocol::command::ReportReply;
+    use tollgate_core::protocol::message::{Principal as PrincipalInfo, Route, SessionAnswer};
+    use tollgate_core::quota::lessee::Cell;
+    use tollgate_core::quota::reporter::Reporter;
 
     const SHARED: &str = "live/acme/-/customer/total/open";
     const EACH: &str = "live/acme/a/user=-/calls/open";

@@ -13,10 +13,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::ids::Nonce;
-use tollgate_core::message::Principal as PrincipalInfo;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::ids::Nonce;
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::message::Principal as PrincipalInfo;
 
 /// A driver whose cache was confirmed at `now`.
 pub(crate) fn driver(now: Mono, max_stale_ms: u64) -> Driver {

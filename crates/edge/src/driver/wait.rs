@@ -7,10 +7,10 @@ use crate::cells::quota::EdgeCell;
 use crate::principal::Wants;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{AskNo, Units};
-use tollgate_core::lessee::Cell;
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::{AskNo, Units};
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::quota::lessee::Cell;
 
 /// The most checks that may wait at once.
 pub(super) const WAITERS_MAX: usize = 16_384;
@@ -196,9 +196,9 @@ impl Waiters {
 mod tests {
     use super::*;
     use std::sync::Arc;
-    use tollgate_core::lessee::Refusal;
-    use tollgate_core::message::LeaseState;
-    use tollgate_core::time::LedgerTime;
+    use tollgate_core::base::time::LedgerTime;
+    use tollgate_core::protocol::message::LeaseState;
+    use tollgate_core::quota::lessee::Refusal;
     use tollgate_counters::{CellBlock, CellRef};
 
     fn account(name: &str) -> AccountId {

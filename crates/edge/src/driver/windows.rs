@@ -14,9 +14,9 @@ use crate::principal::credential::Hash;
 use crate::principal::{Caller, Parts, Principal};
 
 use std::sync::Arc;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::windows::EARLY_MS;
-use tollgate_core::terms::Ending;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::terms::Ending;
 
 /// A caller's next windows, which have not begun yet.
 pub(super) struct Prepared {
@@ -210,15 +210,15 @@ mod tests {
     use crate::cache::MissKind;
     use crate::driver::testing::driver;
     use crate::principal::testing::{OWN, info};
-    use tollgate_core::account::{Environment, Window, WindowId};
-    use tollgate_core::calendar::Calendar;
-    use tollgate_core::command::UsageLine;
-    use tollgate_core::credential::{RANDOM_BYTES, compose};
-    use tollgate_core::ids::{Boot, SessionId, Slot};
-    use tollgate_core::lessee::Cell as _;
-    use tollgate_core::message::Principal as PrincipalInfo;
-    use tollgate_core::reporter::Reporter;
-    use tollgate_core::time::Received;
+    use tollgate_core::base::ids::{Boot, SessionId, Slot};
+    use tollgate_core::base::time::Received;
+    use tollgate_core::model::account::{Environment, Window, WindowId};
+    use tollgate_core::model::calendar::Calendar;
+    use tollgate_core::model::credential::{RANDOM_BYTES, compose};
+    use tollgate_core::protocol::command::UsageLine;
+    use tollgate_core::protocol::message::Principal as PrincipalInfo;
+    use tollgate_core::quota::lessee::Cell as _;
+    use tollgate_core::quota::reporter::Reporter;
 
     const DAY_MS: u64 = 86_400_000;
     const TODAY: LedgerTime = LedgerTime(20_000 * DAY_MS);

@@ -9,8 +9,8 @@ use crate::driver::DriverRequest;
 use crate::principal::credential::Hash;
 use std::net::IpAddr;
 use std::time::Duration;
-use tollgate_core::account::{Name, Per};
-use tollgate_core::command::ManyNetworks;
+use tollgate_core::model::account::{Name, Per};
+use tollgate_core::protocol::command::ManyNetworks;
 
 /// How often the first waiting guess of a source looks whether its turn has come.
 const TURN_PAUSE: Duration = Duration::from_millis(2);

@@ -5,8 +5,8 @@ use crate::api::{Identity, Reason, Request};
 use crate::cache::{Attempt, Operation};
 use std::net::IpAddr;
 use std::sync::Arc;
-use tollgate_core::routes::Route;
-use tollgate_core::tariff::Denied;
+use tollgate_core::model::routes::Route;
+use tollgate_core::model::tariff::Denied;
 
 /// The caller and the route of an allowed request. Keep it while a long request runs, and pass it to
 /// [`Edge::refusal_of`] from time to time.

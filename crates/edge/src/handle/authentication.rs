@@ -5,8 +5,8 @@ use crate::api::{Identity, Reason, Request};
 use crate::cache::Operation;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tollgate_core::account::Name;
-use tollgate_core::identity::{AcceptedCredentials, Verifier};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::identity::{AcceptedCredentials, Verifier};
 
 impl Edge {
     /// The catalog's identity providers, and the other kinds of credential that it has.

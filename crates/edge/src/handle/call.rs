@@ -5,8 +5,8 @@ use crate::api::{Outcome, Reason, Request};
 use crate::cache::reservations::{ReservationId, ReserveOptions};
 use crate::cache::{Acquired, Attempt, Found, Operation};
 use crate::principal::Principal;
-use tollgate_core::ids::Units;
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::Mono;
 
 /// How often a partial reservation is tried again when other requests take the last units first.
 const PARTIAL_TRIES_MAX: usize = 3;

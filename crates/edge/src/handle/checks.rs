@@ -10,7 +10,7 @@ use crate::handle::fake::FakeEdge;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 
 /// The operations that [`Edge`] and `Arc<FakeEdge>` have in common.
 pub trait Checks: Clone + Send + Sync + 'static {

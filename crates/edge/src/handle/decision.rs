@@ -7,13 +7,13 @@ use crate::cache::seats::SeatView;
 use crate::principal::{Charge, LimitMask, PERMITS, Principal};
 use std::fmt;
 use std::sync::Arc;
-use tollgate_core::account::{Environment, Name};
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::Overage;
-use tollgate_core::ids::Units;
-use tollgate_core::routes::Route;
-use tollgate_core::tariff::Denied;
-use tollgate_core::terms::{CallerTerms, Scope, UNCAPPED};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::routes::Route;
+use tollgate_core::model::tariff::Denied;
+use tollgate_core::model::terms::{CallerTerms, Scope, UNCAPPED};
 
 /// The result of a check, with access to the caller and its limits.
 #[derive(Clone)]

@@ -4,8 +4,8 @@ use super::Decision;
 use crate::api::{LimitDetails, LimitKind, LimitState, Reason};
 use std::fmt::Display;
 use tollgate_core::catalog::Overage;
-use tollgate_core::routes::{ChargeOn, Route};
-use tollgate_core::tariff::Denied;
+use tollgate_core::model::routes::{ChargeOn, Route};
+use tollgate_core::model::tariff::Denied;
 
 impl Decision {
     /// The steps that led to this decision, one sentence or two for each. They contain no secret.

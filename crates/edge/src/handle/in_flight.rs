@@ -7,10 +7,10 @@ use crate::cache::{Acquired, Operation};
 use crate::principal::{Charge, Permits, Priced};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tollgate_core::account::Name;
-use tollgate_core::ids::Units;
-use tollgate_core::routes::{Measure, Route};
-use tollgate_core::tariff::Denied;
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::routes::{Measure, Route};
+use tollgate_core::model::tariff::Denied;
 
 /// What a running request holds: its concurrency permits, and the units that its route reserves.
 ///

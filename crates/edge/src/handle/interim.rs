@@ -11,9 +11,9 @@ use crate::cache::Operation;
 use crate::cache::reservations::{RESERVATION_TTL_MAX, ReservationId};
 use crate::principal::{Charge, Priced, Principal, Reserved};
 use std::sync::Arc;
-use tollgate_core::account::Name;
-use tollgate_core::ids::Units;
-use tollgate_core::routes::{ChargeOn, Measure, Route};
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::routes::{ChargeOn, Measure, Route};
 
 /// The status of a request that has become a WebSocket. It cannot fail any more.
 const SWITCHING_PROTOCOLS: u16 = 101;

@@ -12,8 +12,8 @@ use crate::principal::credential::{self, Hash};
 use crate::principal::{Caller, LimitCell, LimitMask, Wants};
 use std::fmt;
 use std::sync::Arc;
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::seats::SeatIntent;
 
 /// A [`MissKind`] with the details that the driver needs.

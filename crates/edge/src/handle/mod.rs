@@ -44,9 +44,9 @@ use crate::principal::Permits;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tollgate_core::account::{AccountId, Environment, Name};
-use tollgate_core::ids::Units;
-use tollgate_core::routes::Route;
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::account::{AccountId, Environment, Name};
+use tollgate_core::model::routes::Route;
 use tollgate_wire::tls::Tls;
 
 /// A client of a Tollgate cluster that answers checks from memory.

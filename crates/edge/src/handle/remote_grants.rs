@@ -8,10 +8,10 @@ use crate::cells::share::ShareCell;
 use crate::driver::DriverRequest;
 use crate::principal::LimitMask;
 use tokio::sync::mpsc;
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{AskNo, Units};
-use tollgate_core::share::ASK_TTL_MS;
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::{AskNo, Units};
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::share::ASK_TTL_MS;
 
 /// A grant from the issuer of one rate.
 pub(crate) struct RemoteGrant {

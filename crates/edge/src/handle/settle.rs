@@ -7,9 +7,9 @@ use crate::principal::{Charge, Priced, Principal, Wants};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tollgate_core::account::Name;
-use tollgate_core::ids::Units;
-use tollgate_core::routes::Measure;
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::routes::Measure;
 
 /// The steps of the search in [`Edge::lease_remainder`]. They leave at most an eighth behind.
 const HALVES_MAX: usize = 4;

@@ -12,10 +12,10 @@ use crate::driver::DriverReply;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use tollgate_core::base::ids::Units;
 use tollgate_core::catalog::Allowance;
-use tollgate_core::ids::Units;
-use tollgate_core::share::DIVIDE_MS;
-use tollgate_core::sharer::Refused;
+use tollgate_core::model::share::DIVIDE_MS;
+use tollgate_core::shares::sharer::Refused;
 
 /// The pause between attempts while the edge is not ready.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);

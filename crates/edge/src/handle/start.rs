@@ -11,7 +11,7 @@ use crate::principal::credential::HashKeys;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tollgate_core::ids::Nonce;
+use tollgate_core::base::ids::Nonce;
 use tollgate_wire::identity::Role;
 use tollgate_wire::quic::{Endpoint, ListenError};
 use tollgate_wire::tls::{Tls, TlsError};
@@ -136,8 +136,8 @@ impl Edge {
 /// Opens the journal and writes a new start number to it.
 fn open_journal(
     path: &std::path::Path,
-    cluster: &tollgate_core::account::Name,
-    identity: &tollgate_core::account::Name,
+    cluster: &tollgate_core::model::account::Name,
+    identity: &tollgate_core::model::account::Name,
     drawn: u64,
 ) -> Result<(Journal, Nonce), JournalError> {
     let mut journal = Journal::open(path, cluster, identity)?;

@@ -11,13 +11,13 @@ use crate::driver::testing::driver;
 use crate::driver::{ASKS_MAX, Driver, DriverReply};
 use crate::principal::testing::{OWN, info, limited};
 use std::net::IpAddr;
-use tollgate_core::account::Environment;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::{Allowance, OnUnavailable};
-use tollgate_core::credential::{RANDOM_BYTES, compose};
-use tollgate_core::identity::AcceptedCredentials;
-use tollgate_core::ids::Slot;
-use tollgate_core::sharer::Cell as _;
-use tollgate_core::time::Mono;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential::{RANDOM_BYTES, compose};
+use tollgate_core::model::identity::AcceptedCredentials;
+use tollgate_core::shares::sharer::Cell as _;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 

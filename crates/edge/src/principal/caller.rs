@@ -2,12 +2,12 @@
 
 use super::plan::{CompiledPlan, PlanLimit};
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Environment, Name};
-use tollgate_core::calendar::Calendar;
-use tollgate_core::ids::{Slot, Units};
-use tollgate_core::message::{Principal as PrincipalInfo, PrincipalLimit};
-use tollgate_core::subject::Named;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::ids::{Slot, Units};
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::{AccountId, Environment, Name};
+use tollgate_core::model::calendar::Calendar;
+use tollgate_core::model::subject::Named;
+use tollgate_core::protocol::message::{Principal as PrincipalInfo, PrincipalLimit};
 
 /// Accounts, each with the units that a check needs from it.
 pub(crate) type Wants = Vec<(AccountId, Units)>;

@@ -2,17 +2,17 @@
 //!
 //! Credentials are looked up by a keyed hash whose keys are generated at startup. The edge never
 //! stores a credential or sends its secret. Nodes get only the public id and the secret's SHA-256.
-//! [`tollgate_core::credential`] defines the format.
+//! [`tollgate_core::model::credential`] defines the format.
 
 use crate::api::{Identity, Request};
 use siphasher::sip128::{Hasher128, SipHasher13};
 use std::hash::Hasher;
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::credential::{self, CREDENTIAL_BYTES};
-use tollgate_core::identity::{
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::credential::{self, CREDENTIAL_BYTES};
+use tollgate_core::model::identity::{
     AcceptedCredentials, IMPORTED_KEY_BYTES_MAX, IdentityDigest, Lookup,
 };
-use tollgate_core::ids::Slot;
 use tollgate_counters::FlatKey;
 
 /// The 128-bit keyed hash by which a credential is looked up.

@@ -11,9 +11,9 @@ use crate::cells::quota::EdgeCell;
 use crate::cells::share::{ShareCell, Shared, SlotContacts, wait_ms};
 use smallvec::SmallVec;
 use std::sync::Arc;
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::{Allowance, Pace};
-use tollgate_core::ids::Units;
-use tollgate_core::time::Mono;
 use tollgate_counters::{
     CellRef, LimitShort, PermitRef, RATES_MAX, RateRef, Take, TakePermits, TakeRate, UsageRef,
     hold_limits, take_all, take_limits,
@@ -433,11 +433,11 @@ mod tests {
     use crate::principal::testing::{OWN, info, limited, priced, principal};
     use crate::principal::{OpenCells, Plans, Principal};
     use std::collections::BTreeMap;
-    use tollgate_core::account::AccountId;
-    use tollgate_core::lessee::Cell;
-    use tollgate_core::rate::Rate;
-    use tollgate_core::share::Share;
-    use tollgate_core::sharer::{Cell as _, Deadline};
+    use tollgate_core::model::account::AccountId;
+    use tollgate_core::model::rate::Rate;
+    use tollgate_core::model::share::Share;
+    use tollgate_core::quota::lessee::Cell;
+    use tollgate_core::shares::sharer::{Cell as _, Deadline};
 
     const DAILY: &str = "live/acme/-/customer/daily/open";
 

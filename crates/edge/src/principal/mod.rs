@@ -18,14 +18,14 @@ pub(crate) use limit_set::{LimitCell, Policy, Shortfall, Unleased};
 pub(crate) use parts::{MeterCell, OpenCells, Parts};
 pub(crate) use plan::{CompiledPlan, PlanLimit, Plans};
 pub(crate) use reserved::{PERMITS, Permits, Priced, Reserved};
-pub(crate) use tollgate_core::tariff::{Charge, LimitMask};
+pub(crate) use tollgate_core::model::tariff::{Charge, LimitMask};
 
 use crate::api::{LimitKind, LimitPolicy, LimitState};
 use limit_set::LimitSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::Allowance;
-use tollgate_core::time::LedgerTime;
 
 /// An active caller with the cells of its current windows.
 pub(crate) struct Principal {

@@ -8,12 +8,12 @@ use super::subject::SubjectKeys;
 use crate::cells::quota::EdgeCell;
 use std::collections::HashSet;
 use std::sync::Arc;
-use tollgate_core::account::Name;
+use tollgate_core::base::ids::Units;
 use tollgate_core::catalog::{Allowance, OnUnavailable};
-use tollgate_core::ids::Units;
-use tollgate_core::message::{Principal as PrincipalInfo, PrincipalLimit};
-use tollgate_core::tariff::{LimitMask, Tariff};
-use tollgate_core::terms::{CallerTerms, LimitTerms, PLAN_LIMITS_MAX, Seats};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::tariff::{LimitMask, Tariff};
+use tollgate_core::model::terms::{CallerTerms, LimitTerms, PLAN_LIMITS_MAX, Seats};
+use tollgate_core::protocol::message::{Principal as PrincipalInfo, PrincipalLimit};
 
 /// The part of a limit that is the same for every caller.
 #[derive(Debug, PartialEq, Eq, Hash)]

@@ -6,12 +6,12 @@ use super::{Charge, LimitCell, Principal, Unleased};
 use crate::cells::share::{ShareCell, Shared};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Name};
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::model::QUOTA_MAX;
-use tollgate_core::ids::Units;
-use tollgate_core::routes::{Measure, Route};
-use tollgate_core::tariff::Denied;
-use tollgate_core::time::Mono;
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::routes::{Measure, Route};
+use tollgate_core::model::tariff::Denied;
 
 /// The permits that one request takes from each concurrency limit, whatever its cost.
 pub(crate) const PERMITS: u64 = 1;

@@ -4,7 +4,7 @@
 use crate::world::{DEADLINE, World, limit, ready, until};
 use std::sync::Arc;
 use tokio::task::JoinSet;
-use tollgate_core::account::Per;
+use tollgate_core::model::account::Per;
 use tollgate_edge::{CheckRequest, Edge, EdgeConfig, Reason};
 
 /// Keys of so many customers, each with 16 accounts of its own: 20,480 accounts.

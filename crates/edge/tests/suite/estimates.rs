@@ -6,9 +6,9 @@ use crate::world::{DEADLINE, World, allow, limit};
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tollgate_core::account::Per;
 use tollgate_core::catalog::{Allowance, Limit, Pace};
-use tollgate_core::divider::ASK_WAIT_MS;
+use tollgate_core::model::account::Per;
+use tollgate_core::shares::divider::ASK_WAIT_MS;
 use tollgate_edge::Reason::{self, ConcurrencyExceeded, QuotaExceeded, RateLimited};
 use tollgate_edge::{CheckRequest, Cost, Decision, Edge, RESERVATION_TTL};
 

@@ -3,13 +3,13 @@
 
 use expect_test::expect_file;
 use std::fmt::Write;
-use tollgate_core::account::{AccountId, Environment, Name};
-use tollgate_core::command::{Report, SpentLine, UsageLine};
-use tollgate_core::hex;
-use tollgate_core::ids::{Boot, Incarnation, Nonce, Seq, SessionId};
+use tollgate_core::base::hex;
+use tollgate_core::base::ids::{Boot, Incarnation, Nonce, Seq, SessionId};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::{AccountId, Environment, Name};
+use tollgate_core::protocol::command::{Report, SpentLine, UsageLine};
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
 use tollgate_edge::internals::JournalEntry;
 use tollgate_wire::codec::{DecodeError, budget, decode, encode};
 
@@ -63,11 +63,11 @@ fn entries() -> Vec<JournalEntry> {
         },
         JournalEntry::Acknowledged(seq),
         JournalEntry::Closed,
-        JournalEntry::Cluster(tollgate_core::tagged::Advisory(
+        JournalEntry::Cluster(tollgate_core::base::tagged::Advisory(
             tollgate_edge::internals::KnownCluster {
-                incarnation: tollgate_core::ids::Incarnation(1),
-                id: Some(tollgate_core::cluster_info::ClusterId(77)),
-                members: tollgate_core::cluster_info::MemberList::default(),
+                incarnation: tollgate_core::base::ids::Incarnation(1),
+                id: Some(tollgate_core::protocol::cluster_info::ClusterId(77)),
+                members: tollgate_core::protocol::cluster_info::MemberList::default(),
             },
         )),
         JournalEntry::DatedReport(report, date.clone()),

@@ -4,9 +4,9 @@ use crate::world::{DEADLINE, World, limit, ready, until};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Instant;
 use tokio::task::JoinSet;
-use tollgate_core::account::{Environment, Per};
-use tollgate_core::credential::{RANDOM_BYTES, compose};
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::{Environment, Per};
+use tollgate_core::model::credential::{RANDOM_BYTES, compose};
 use tollgate_edge::{CheckRequest, Edge, EdgeConfig, Reason};
 
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 9));

@@ -4,8 +4,8 @@ use crate::rates::rate;
 use crate::world::{DEADLINE, World, limit};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tollgate_core::account::Per;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::account::Per;
 use tollgate_edge::{CheckRequest, Cost, Edge, Reason};
 
 const THREADS: usize = 3;

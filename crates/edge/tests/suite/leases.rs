@@ -1,8 +1,8 @@
 //! Tests of leases: unknown keys, round trips, refusals, catalog changes and recalls.
 
 use crate::world::{DEADLINE, World, limit, until};
-use tollgate_core::account::{Name, Per};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::model::account::{Name, Per};
 use tollgate_edge::{CheckRequest, Cost, Decision, Edge, RESERVATION_TTL, Reason};
 
 async fn reason(edge: &Edge, credential: &str) -> Reason {

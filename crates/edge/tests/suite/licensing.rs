@@ -3,16 +3,16 @@
 use crate::rates::hourly;
 use crate::world::{World, limit, name, until};
 use std::time::Duration;
-use tollgate_core::account::Per;
-use tollgate_core::admin::{AdminReply, Change, Item};
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::catalog::{Allowance, Catalog, Limit, OnUnavailable, Overage, Pace, Quota};
-use tollgate_core::ids::NodeId;
-use tollgate_core::message::{ApiRoutes, NodeMessage};
+use tollgate_core::ledger::admin::{AdminReply, Change, Item};
+use tollgate_core::model::account::Per;
+use tollgate_core::model::routes::{ChargeOn, Measure, Route};
+use tollgate_core::model::tariff::Denied;
+use tollgate_core::model::terms::{Feature, LimitTerms, Meter, PlanTerms};
 use tollgate_core::protocol::item::TaggedItem;
-use tollgate_core::routes::{ChargeOn, Measure, Route};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::tariff::Denied;
-use tollgate_core::terms::{Feature, LimitTerms, Meter, PlanTerms};
+use tollgate_core::protocol::message::{ApiRoutes, NodeMessage};
 use tollgate_edge::{Decision, Edge, Reason, Request, ReservationError, ReserveOptions};
 
 /// The message that carries all routes.

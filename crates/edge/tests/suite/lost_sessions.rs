@@ -3,10 +3,10 @@
 use crate::world::{DEADLINE, State, World, allow, limit, name, open_session, ready, until};
 use std::collections::BTreeSet;
 use std::path::Path;
-use tollgate_core::account::{AccountId, Per};
-use tollgate_core::command::{Command, Report, SpentLine};
-use tollgate_core::ids::{Boot, Incarnation, Nonce, Seq, SessionId, Units};
-use tollgate_core::reporter::Checkpoint;
+use tollgate_core::base::ids::{Boot, Incarnation, Nonce, Seq, SessionId, Units};
+use tollgate_core::model::account::{AccountId, Per};
+use tollgate_core::protocol::command::{Command, Report, SpentLine};
+use tollgate_core::quota::reporter::Checkpoint;
 use tollgate_edge::internals::{Journal, JournalEntry};
 use tollgate_edge::{Edge, SessionState};
 

@@ -1,8 +1,8 @@
 //! Tests that an edge learns the members from the cluster, starting from its seeds.
 
 use crate::world::{DEADLINE, World, allow, limit, name, open_session, ready, until};
-use tollgate_core::account::Per;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::model::account::Per;
 use tollgate_edge::Edge;
 use tollgate_edge::internals::Journal;
 

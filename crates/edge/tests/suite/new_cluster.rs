@@ -1,9 +1,9 @@
 //! Tests an edge whose cluster is wiped, or restored from a backup, while it keeps its name.
 
 use crate::world::{DEADLINE, World, allow, limit, name, open_session, ready, until};
-use tollgate_core::account::Per;
-use tollgate_core::cluster_info::ClusterId;
-use tollgate_core::ids::{Incarnation, NodeId};
+use tollgate_core::base::ids::{Incarnation, NodeId};
+use tollgate_core::model::account::Per;
+use tollgate_core::protocol::cluster_info::ClusterId;
 use tollgate_edge::internals::Journal;
 use tollgate_edge::{CheckRequest, Edge, Reason, SettleError};
 

@@ -2,16 +2,16 @@
 
 use crate::world::{DEADLINE, State, World, limit, name, ready, until};
 use std::time::Duration;
-use tollgate_core::account::{Environment, Per};
-use tollgate_core::admin::{AdminReply, Change};
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::catalog::{Limit, OnUnavailable};
-use tollgate_core::command::{Command, Reply};
-use tollgate_core::ids::NodeId;
-use tollgate_core::message::NodeMessage;
+use tollgate_core::ledger::admin::{AdminReply, Change};
+use tollgate_core::model::account::{Environment, Per};
+use tollgate_core::model::terms::{PlanTerms, Seats};
+use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::item::TaggedItem;
+use tollgate_core::protocol::message::NodeMessage;
 use tollgate_core::protocol::seats::{SeatAsks, SeatId};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::terms::{PlanTerms, Seats};
 use tollgate_edge::{Decision, Edge, EdgeConfig, Reason, Request};
 
 /// Answers questions about seats as a node does.

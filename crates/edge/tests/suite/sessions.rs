@@ -2,8 +2,8 @@
 
 use crate::world::{DEADLINE, World, allow, limit, open_session, ready, until};
 use std::time::Duration;
-use tollgate_core::account::Per;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::model::account::Per;
 use tollgate_edge::{CheckRequest, Edge, EdgeConfig, Reason, SessionState};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -218,8 +218,8 @@ async fn use_is_written_down_while_a_session_is_being_opened_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn use_written_after_a_session_was_lost_is_reported_in_the_next_one() {
-    use tollgate_core::command::SpentLine;
-    use tollgate_core::ids::{Nonce, Seq};
+    use tollgate_core::base::ids::{Nonce, Seq};
+    use tollgate_core::protocol::command::SpentLine;
     use tollgate_edge::internals::{Journal, JournalEntry};
     let world = World::with_nodes(1);
     world
@@ -227,7 +227,7 @@ async fn use_written_after_a_session_was_lost_is_reported_in_the_next_one() {
         .add_customer("acme", &[limit("daily", Per::Customer, 100)]);
     let account = "live/acme/-/customer/daily/open";
     let line = SpentLine {
-        account: tollgate_core::account::AccountId::parse(account).unwrap(),
+        account: tollgate_core::model::account::AccountId::parse(account).unwrap(),
         leased: 0,
         unleased: 9,
     };

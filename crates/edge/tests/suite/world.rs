@@ -10,27 +10,29 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
-use tollgate_core::account::{AccountId, Environment, Name, Per};
-use tollgate_core::admin::{AdminCommand, AdminReply, Change, Item};
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{
+    Boot, Incarnation, NodeId, Nonce, Revision, Seq, SessionId, Slot, Units,
+};
+use tollgate_core::base::tagged::Advisory;
+use tollgate_core::base::time::{LedgerTime, Mono, Received, Sent};
 use tollgate_core::catalog::{
     Allowance, Catalog, Limit, OnSwitch, OnUnavailable, PepperId, Refusal, SecretMac,
 };
-use tollgate_core::cluster_info::{ClusterId, ClusterInfo, Member, MemberList};
-use tollgate_core::command::{
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
+use tollgate_core::model::account::{AccountId, Environment, Name, Per};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::credential;
+use tollgate_core::protocol::cluster_info::{ClusterId, ClusterInfo, Member, MemberList};
+use tollgate_core::protocol::command::{
     Assign, CloseSession, Command, Entry, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply,
     Reply, ReportReply,
 };
-use tollgate_core::credential;
-use tollgate_core::divider::{Divider, View};
-use tollgate_core::ids::{Boot, Incarnation, NodeId, Nonce, Revision, Seq, SessionId, Slot, Units};
-use tollgate_core::issuer::{Issuer, Output, ResolveLease};
-use tollgate_core::ledger::Ledger;
-use tollgate_core::message::{
+use tollgate_core::protocol::message::{
     EdgeMessage, Hello, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome, Sender, SessionAnswer,
 };
-use tollgate_core::tagged::Advisory;
-use tollgate_core::time::{LedgerTime, Mono, Received, Sent};
+use tollgate_core::quota::issuer::{Issuer, Output, ResolveLease};
+use tollgate_core::shares::divider::{Divider, View};
 use tollgate_edge::{CheckRequest, Edge, EdgeConfig, NodeConfig, Reason, SessionState, TlsConfig};
 use tollgate_wire::certs::{Authority, Validity};
 use tollgate_wire::codec;
@@ -790,7 +792,9 @@ impl State {
                     divider.handle_estimates(now, view, &asks)
                 });
                 self.pump();
-                answer.map(|answer| NodeMessage::Estimates(tollgate_core::tagged::Tagged(answer)))
+                answer.map(|answer| {
+                    NodeMessage::Estimates(tollgate_core::base::tagged::Tagged(answer))
+                })
             }
             EdgeMessage::Seats(_) if self.nodes[&id].mute => None,
             EdgeMessage::Seats(asks) => Some(crate::seats::answer(self, asks.0)),
@@ -916,7 +920,7 @@ impl State {
                 let now = self.now();
                 let issuer = &mut self.nodes.get_mut(&id).unwrap().issuer;
                 let lease = issuer.handle_resolve(now, &self.ledger, &request);
-                let terms = Box::new(tollgate_core::tagged::Tagged(terms));
+                let terms = Box::new(tollgate_core::base::tagged::Tagged(terms));
                 (ResolveOutcome::Licensed(Arc::new(principal), terms), lease)
             }
             Err(Refusal::Revoked | Refusal::KeyExpired) => (ResolveOutcome::Revoked, None),

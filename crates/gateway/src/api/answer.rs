@@ -5,7 +5,7 @@ use crate::problem::{self, Problem};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::{Serialize, Serializer};
-use tollgate_core::account::{Environment, Name};
+use tollgate_core::model::account::{Environment, Name};
 use tollgate_edge::Decision;
 
 /// The answer to a check, a reservation or a report.

@@ -15,9 +15,9 @@ use serde_json::Value;
 use serde_path_to_error::Segment;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tollgate_core::base::ids::Units;
 use tollgate_core::catalog::model::QUOTA_MAX;
-use tollgate_core::ids::Units;
-use tollgate_core::terms::REQUESTS;
+use tollgate_core::model::terms::REQUESTS;
 
 /// The maximum size of a body.
 pub(crate) const BODY_BYTES_MAX: usize = 16 * 1024;

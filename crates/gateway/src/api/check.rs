@@ -22,7 +22,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 use tollgate_edge::{
     CheckRequest, Checks, Cost, Decision, Edge, Identity, RESERVATION_TTL_MAX, Request,
 };

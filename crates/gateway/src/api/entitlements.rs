@@ -10,10 +10,10 @@ use http::request::Parts;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tollgate_core::account::{Environment, Name};
+use tollgate_core::base::ids::Units;
 use tollgate_core::catalog::model::{LicenseStatus, Overage};
-use tollgate_core::ids::Units;
-use tollgate_core::terms::{CallerTerms, Ending, Feature, Scope};
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::terms::{CallerTerms, Ending, Feature, Scope};
 use tollgate_edge::{Checks, Decision};
 
 #[derive(Serialize)]

@@ -19,9 +19,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::ids::Units;
-use tollgate_core::terms::REQUESTS;
+use tollgate_core::base::ids::Units;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::terms::REQUESTS;
 use tollgate_edge::{
     Checks, RESERVATION_TTL, RESERVATION_TTL_MAX, Reason, ReservationError, ReservationId,
     ReserveOptions, SettleError,

@@ -19,7 +19,7 @@ mod without_oauth;
 
 use crate::guard::SettingError;
 use std::net::IpAddr;
-use tollgate_core::credential::has_own_prefix;
+use tollgate_core::model::credential::has_own_prefix;
 use tollgate_edge::{Edge, Identity};
 
 /// The `detail` of a request that arrives before the edge knows which credentials the catalog has.

@@ -13,7 +13,7 @@ use crate::features::Features;
 use crate::guard::SettingError;
 use crate::rare_warning::RareWarning;
 use std::net::IpAddr;
-use tollgate_core::identity::{AcceptedCredentials, IMPORTED_KEY_BYTES_MAX};
+use tollgate_core::model::identity::{AcceptedCredentials, IMPORTED_KEY_BYTES_MAX};
 use tollgate_edge::{Edge, Identity, Reason};
 use tollgate_http::metrics::Page;
 

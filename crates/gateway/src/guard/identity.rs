@@ -1,8 +1,8 @@
 //! The `X-Tollgate-*` request headers, which tell the upstream who is calling.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use tollgate_core::account::Environment;
-use tollgate_core::terms::Scope;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::terms::Scope;
 use tollgate_edge::Decision;
 
 const CUSTOMER: HeaderName = HeaderName::from_static("x-tollgate-customer");

@@ -4,9 +4,9 @@ use crate::rare_warning::RareWarning;
 use http::{HeaderMap, StatusCode, header};
 use std::time::Duration;
 use tokio::time::Instant;
+use tollgate_core::base::ids::Units;
 use tollgate_core::catalog::model::QUOTA_MAX;
-use tollgate_core::ids::Units;
-use tollgate_core::routes::{Measure, Route};
+use tollgate_core::model::routes::{Measure, Route};
 use tollgate_edge::{Admission, InFlight, Interim, Reason};
 
 /// A gRPC call has the HTTP status 200 even if it fails, and gives its result in this header or trailer.

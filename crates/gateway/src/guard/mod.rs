@@ -27,7 +27,7 @@ use http::{HeaderName, header};
 use ipnet::IpNet;
 use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use tollgate_core::account::Name;
+use tollgate_core::model::account::Name;
 
 /// Which headers carry the credential, the user and attributes, which proxies are trusted, and which
 /// headers responses get.

@@ -3,8 +3,8 @@
 use super::{Described, HeaderRules, identity, rate_limit};
 use crate::problem::Problem;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
-use tollgate_core::tariff::Denied;
-use tollgate_core::terms::Scope;
+use tollgate_core::model::tariff::Denied;
+use tollgate_core::model::terms::Scope;
 use tollgate_edge::{Decision, Reason};
 
 /// Names the reason of a refusal.

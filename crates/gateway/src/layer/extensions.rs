@@ -1,7 +1,7 @@
 //! The request extensions that the layer reads and adds.
 
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::terms::Feature;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::terms::Feature;
 use tollgate_edge::Decision;
 
 /// Who made an allowed request. The layer adds it to the request's extensions, unless the

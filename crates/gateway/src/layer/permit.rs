@@ -9,7 +9,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 use tollgate_edge::{Admission, Edge, InFlight, Interim, Reason};
 
 /// A request's right to run, with its concurrency permits and reserved units. The layer adds it to every

@@ -9,7 +9,7 @@ use std::any::Any;
 use std::mem::take;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 
 /// A body that is known to be no longer than this is not a stream, so it is observed only to be measured.
 const SHORT_BYTES_MAX: u64 = 64 * 1024;

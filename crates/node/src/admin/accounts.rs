@@ -8,10 +8,10 @@ use axum::extract::{Query, State};
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, Paging};
 use tollgate_api::ledger::{Account, AccountPage};
-use tollgate_core::account::{AccountId, Environment};
 use tollgate_core::catalog::Overage;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::terms::UNCAPPED;
+use tollgate_core::model::account::{AccountId, Environment};
+use tollgate_core::model::terms::UNCAPPED;
 
 /// List quota accounts
 #[utoipa::path(get, path = "/admin/v1/accounts", tag = "usage",

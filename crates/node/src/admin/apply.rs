@@ -22,11 +22,11 @@ use tollgate_api::catalog::{
     Applied, ApplyRequest, CatalogRoom, Difference, StepApplied, StepQuery, StepRequest,
 };
 use tollgate_api::common::DryRun;
-use tollgate_core::admin::{self, AdminCommand, AdminReply, Change, Item, ItemView, Trial};
-use tollgate_core::audit::AuditEntry;
-use tollgate_core::file::{CatalogFile, FileItems};
-use tollgate_core::ids::Revision;
-use tollgate_core::version::CLUSTER_VERSION_2;
+use tollgate_core::base::ids::Revision;
+use tollgate_core::catalog::file::{CatalogFile, FileItems};
+use tollgate_core::ledger::admin::{self, AdminCommand, AdminReply, Change, Item, ItemView, Trial};
+use tollgate_core::protocol::audit::AuditEntry;
+use tollgate_core::protocol::version::CLUSTER_VERSION_2;
 
 /// Records looked up for a dry run while the replica's lock is held.
 const COPIED_AT_ONCE: usize = 256;

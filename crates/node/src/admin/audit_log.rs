@@ -10,7 +10,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use tollgate_api::common::NumberedPaging;
 use tollgate_api::ledger::AuditPage;
-use tollgate_core::audit::AuditEntry;
+use tollgate_core::protocol::audit::AuditEntry;
 
 /// An audit page ends with the entry that brings it to this size. A typical entry has a few hundred
 /// bytes. One that changes a large plan holds the old and the new version, of 4 KiB each, and many

@@ -10,11 +10,11 @@ use crate::base::clock;
 use crate::raft::consensus::ProposeError;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tollgate_core::account::Name;
-use tollgate_core::admin::AdminCommand;
-use tollgate_core::command::Command;
+use tollgate_core::ledger::admin::AdminCommand;
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::AccessChange;
-use tollgate_core::version::CLUSTER_VERSION_4;
+use tollgate_core::protocol::command::Command;
+use tollgate_core::protocol::version::CLUSTER_VERSION_4;
 
 /// The pause between two attempts to make an entry.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -14,13 +14,13 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, ByLicense, NumberedPaging};
 use tollgate_api::ledger::{self as api, AddCredit, CreditAdded, CreditPage, EventPage};
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::admin::AdminReply;
-use tollgate_core::credit::{Expiry, NewCredit};
-use tollgate_core::ids::Revision;
+use tollgate_core::base::ids::Revision;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::AdminReply;
 use tollgate_core::ledger::credits::Credit;
 use tollgate_core::ledger::events::Event;
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::credit::{Expiry, NewCredit};
 
 /// Give a license prepaid units
 #[utoipa::path(post, path = "/admin/v1/credits", tag = "credits",

@@ -21,14 +21,14 @@ use serde_json::Value;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
-use tollgate_core::account::Name;
-use tollgate_core::admin::{self, AdminCommand, AdminReply, Change};
+use tollgate_core::base::hex;
+use tollgate_core::base::ids::Revision;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::catalog::Catalog;
-use tollgate_core::command::{Command, Reply};
-use tollgate_core::hex;
-use tollgate_core::ids::Revision;
+use tollgate_core::ledger::admin::{self, AdminCommand, AdminReply, Change};
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::AccessReply;
-use tollgate_core::tagged::Tagged;
+use tollgate_core::protocol::command::{Command, Reply};
 
 /// How long a change is proposed again while its outcome is unknown, in ms.
 pub(super) const CHANGE_DEADLINE_MS: u64 = 12_000;
@@ -282,7 +282,7 @@ mod tests {
     use axum::http::StatusCode;
     use axum::response::IntoResponse;
     use tokio::sync::watch;
-    use tollgate_core::ids::Incarnation;
+    use tollgate_core::base::ids::Incarnation;
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_is_behind_denies_nothing() {

@@ -16,15 +16,15 @@ use axum::http::{HeaderMap, StatusCode};
 use std::sync::Arc;
 use tollgate_api::catalog::{CreatedKey, KeyChanged, NewKey, RotateKey, RotatedKey};
 use tollgate_api::common::ReasonOnly;
-use tollgate_core::account::Name;
-use tollgate_core::admin::{AdminReply, Change, RestrictedKey};
+use tollgate_core::base::ids::Slot;
+use tollgate_core::base::tagged::{Tagged, is_default};
+use tollgate_core::catalog::file::{Expiry, KeyEntry};
 use tollgate_core::catalog::{Catalog, OVERLAP_MS_MAX};
-use tollgate_core::credential;
-use tollgate_core::file::{Expiry, KeyEntry};
-use tollgate_core::identity::SignatureAlgorithm;
-use tollgate_core::ids::Slot;
-use tollgate_core::key_details::SHARED_SECRET_PREFIX;
-use tollgate_core::tagged::{Tagged, is_default};
+use tollgate_core::ledger::admin::{AdminReply, Change, RestrictedKey};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::credential;
+use tollgate_core::model::identity::SignatureAlgorithm;
+use tollgate_core::model::key_details::SHARED_SECRET_PREFIX;
 
 /// How many public ids are tried for one key. Two random ids collide with a chance of 1 in 2^59.
 const DRAWS_MAX: usize = 3;

@@ -15,8 +15,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tollgate_api::common;
-use tollgate_core::account::{Environment, Name};
 use tollgate_core::ledger::Ledger;
+use tollgate_core::model::account::{Environment, Name};
 
 /// Rows read while the replica's lock is held: well below a millisecond.
 pub(super) const SLICE_ROWS: usize = 256;

@@ -69,8 +69,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tollgate_core::account::Name;
-use tollgate_core::ids::{NodeId, Revision};
+use tollgate_core::base::ids::{NodeId, Revision};
+use tollgate_core::model::account::Name;
 use tollgate_http::{Accepted, Limits, Listener, Protocol};
 use tollgate_wire::quic::Endpoint;
 use tollgate_wire::tls::Tls;
@@ -306,7 +306,7 @@ mod tests {
     use tokio::net::TcpStream;
     use tokio::sync::watch;
     use tokio::task::JoinHandle;
-    use tollgate_core::ids::Incarnation;
+    use tollgate_core::base::ids::Incarnation;
 
     /// Only a test that hangs reaches this timeout.
     const PATIENCE: Duration = Duration::from_secs(30);

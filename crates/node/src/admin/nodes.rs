@@ -23,8 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tollgate_api::cluster::{AddNode, NodeAdded, NodeDrained, NodeRemoved};
 use tollgate_api::common::ReasonOnly;
-use tollgate_core::admin::{AdminCommand, Change};
-use tollgate_core::ids::{NodeId, Slot};
+use tollgate_core::base::ids::{NodeId, Slot};
+use tollgate_core::ledger::admin::{AdminCommand, Change};
 use tollgate_wire::address::{ADDRESS, is_address};
 
 /// How long the response waits for the new node to become a voter. With a large state, that may

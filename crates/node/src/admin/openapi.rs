@@ -9,7 +9,7 @@ use axum::Json;
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 use tollgate_api::{access, common};
-use tollgate_core::account::NAME_BYTES_MAX;
+use tollgate_core::model::account::NAME_BYTES_MAX;
 use utoipa::OpenApi;
 use utoipa_axum::routes;
 

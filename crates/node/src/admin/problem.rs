@@ -5,10 +5,10 @@ use crate::raft::members::Refusal;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use std::time::Duration;
-use tollgate_core::account::AccountId;
+use tollgate_core::base::ids::{NodeId, Revision, Units};
 use tollgate_core::catalog;
-use tollgate_core::ids::{NodeId, Revision, Units};
-use tollgate_core::issuer::Holdings;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::quota::issuer::Holdings;
 use tollgate_wire::identity::{PeerIdentity, Role};
 
 pub(super) use tollgate_http::Problem;

@@ -7,7 +7,7 @@ use super::problem;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use tollgate_core::account::Name;
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::AdminRole;
 use tollgate_wire::identity::{PeerIdentity, Role};
 

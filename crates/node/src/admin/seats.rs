@@ -12,14 +12,14 @@ use axum::http::HeaderMap;
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, ByLicense, Paging};
 use tollgate_api::ledger::{self as api, SeatChange, SeatChanged, SeatPage};
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::admin::Change;
-use tollgate_core::ids::Revision;
+use tollgate_core::base::ids::Revision;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::Change;
 use tollgate_core::ledger::seats::Seat;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::subject;
 use tollgate_core::protocol::seats::SeatId;
-use tollgate_core::subject;
-use tollgate_core::tagged::Tagged;
 
 /// List the seats that are taken
 #[utoipa::path(get, path = "/admin/v1/seats", tag = "seats",

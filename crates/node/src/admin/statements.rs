@@ -19,9 +19,9 @@ use tollgate_api::statements::{
     BillingSettings, CloseStatement, NewAdjustment, Statement, StatementPage,
     UpdateBillingSettings, UsagePart,
 };
-use tollgate_core::account::Name;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::billing::periods::{BillingPeriod, earliest_start};
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::billing::{BillingChange, Part};
 use utoipa::IntoParams;
 use utoipa_axum::routes;

@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering;
 use tollgate_api::cluster::{
     Disk, IssuerCounts, Member, NodeStatus, SessionCounts, SlotOwner, SnapshotProgress,
 };
-use tollgate_core::ids::{Epoch, NodeId, Slot};
-use tollgate_core::message::Route;
+use tollgate_core::base::ids::{Epoch, NodeId, Slot};
+use tollgate_core::protocol::message::Route;
 
 /// Get the node's status
 #[utoipa::path(get, path = "/admin/v1/status", tag = "cluster",

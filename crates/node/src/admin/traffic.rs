@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tollgate_api::traffic::{EdgeList, EdgeSession, Traffic};
-use tollgate_core::ids::SessionId;
+use tollgate_core::base::ids::SessionId;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::sessions::Session;
 use utoipa_axum::routes;

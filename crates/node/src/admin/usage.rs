@@ -21,13 +21,13 @@ use tollgate_api::usage::{
     LicenseTotals, LicenseTotalsPage, MeterSeries, MeterTotal, SealUsage, UsagePoint, UsageRecord,
     UsageRecordPage, UsageSealed, UsageSeries,
 };
-use tollgate_core::account::{Environment, Name};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::Catalog;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::period::Period;
 use tollgate_core::ledger::usage::{USAGE_HOURLY_HOURS, USAGE_RETENTION_HOURS};
+use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::protocol::billing::BillingChange;
-use tollgate_core::time::LedgerTime;
 use utoipa::IntoParams;
 use utoipa_axum::routes;
 

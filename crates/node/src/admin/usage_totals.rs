@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, ByLicense, Paging};
 use tollgate_api::ledger::{UsagePeriod, UsageTotal, UsageTotalPage};
-use tollgate_core::account::{Environment, Name};
 use tollgate_core::ledger::period::Period;
 use tollgate_core::ledger::records::UsageKey;
+use tollgate_core::model::account::{Environment, Name};
 
 /// Licenses whose usage is looked at for one page.
 const LICENSES_LOOKED_AT_MAX: usize = 16 * 1024;

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_api::cluster::Upgraded;
 use tollgate_api::common::ReasonOnly;
-use tollgate_core::admin::Change;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::ledger::admin::Change;
 
 /// Raise the cluster version
 ///

@@ -21,11 +21,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tollgate_api::ledger::{WriteOff, WrittenOff};
-use tollgate_core::account::AccountId;
-use tollgate_core::admin::{self, AdminReply, Census, Change};
-use tollgate_core::ids::{Epoch, Units};
-use tollgate_core::issuer::Holdings;
+use tollgate_core::base::ids::{Epoch, Units};
 use tollgate_core::ledger::accounts::Row;
+use tollgate_core::ledger::admin::{self, AdminReply, Census, Change};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::quota::issuer::Holdings;
 
 /// How long connected edges may take to say what they hold.
 const CENSUS_DEADLINE: Duration = Duration::from_secs(2);

@@ -7,7 +7,7 @@
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::time::{LedgerTime, Mono};
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const MONOTONIC: ClockId = ClockId::Boottime;

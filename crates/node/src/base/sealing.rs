@@ -6,8 +6,8 @@
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use std::fmt;
-use tollgate_core::account::Name;
-use tollgate_core::key_details::SealedSecret;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::key_details::SealedSecret;
 
 /// The encryption key, which is derived from the pepper.
 #[derive(Clone)]

@@ -2,13 +2,13 @@
 
 use tollgate_api::statements as api;
 use tollgate_api::usage::UsageRecord;
-use tollgate_core::account::Name;
-use tollgate_core::hex;
+use tollgate_core::base::hex;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::billing::sealing;
 use tollgate_core::ledger::billing::split::MeterUsage;
 use tollgate_core::ledger::billing::statement::{Correction, Line, Statement};
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::billing::Part;
-use tollgate_core::time::LedgerTime;
 
 /// The milliseconds of an hour.
 pub(crate) const HOUR_MS: u64 = 3_600_000;

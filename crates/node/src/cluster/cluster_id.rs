@@ -7,9 +7,9 @@ use crate::issuer::confirmation::Confirmation;
 use crate::machine::SharedLedger;
 use crate::raft::consensus::Proposer;
 use std::time::Duration;
-use tollgate_core::cluster_info::ClusterId;
-use tollgate_core::command::{Command, SetClusterId};
-use tollgate_core::tagged::Tagged;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::protocol::cluster_info::ClusterId;
+use tollgate_core::protocol::command::{Command, SetClusterId};
 
 /// The pause before a proposal that failed is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

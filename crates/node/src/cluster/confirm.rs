@@ -19,9 +19,9 @@ use crate::raft::consensus::{ConfirmError, Consensus, Standing};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tollgate_core::drift::{DriftCheck, Marks, Stood};
-use tollgate_core::ids::Boot;
-use tollgate_core::time::{Mono, Received, Sent};
+use tollgate_core::base::ids::Boot;
+use tollgate_core::base::time::{Mono, Received, Sent};
+use tollgate_core::shares::drift::{DriftCheck, Marks, Stood};
 use tollgate_wire::codec;
 
 pub use crate::issuer::confirmation::{Confirmation, find};
@@ -217,8 +217,8 @@ pub(crate) mod tests {
     use std::collections::VecDeque;
     use std::sync::Mutex;
     use tokio::sync::watch;
-    use tollgate_core::ids::{Incarnation, NodeId};
-    use tollgate_core::time::LedgerTime;
+    use tollgate_core::base::ids::{Incarnation, NodeId};
+    use tollgate_core::base::time::LedgerTime;
 
     #[test]
     fn a_proof_counts_once_its_index_is_applied_and_until_it_is_too_old() {

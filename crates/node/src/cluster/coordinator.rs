@@ -4,7 +4,7 @@
 //! The coordinator runs on every node and is idle on followers. Each proposal that is based on a
 //! suspected failure names the epochs it expects, so a leader that stalls and resumes changes
 //! nothing. [`crate::cluster::failure_detector`] decides when a node has failed,
-//! [`tollgate_core::placement`] chooses the new issuers, and [`tollgate_core::guarded_clock`]
+//! [`tollgate_core::cluster::placement`] chooses the new issuers, and [`tollgate_core::cluster::guarded_clock`]
 //! determines the time.
 
 use crate::base::clock;
@@ -18,12 +18,12 @@ use futures::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tollgate_core::command::{Assign, AssignReply, Command, Reply};
-use tollgate_core::guarded_clock::{self, GuardedClock, Reading};
-use tollgate_core::ids::{Boot, NodeId, Slot};
+use tollgate_core::base::ids::{Boot, NodeId, Slot};
+use tollgate_core::base::time::{LedgerTime, Mono, Received};
+use tollgate_core::cluster::guarded_clock::{self, GuardedClock, Reading};
+use tollgate_core::cluster::placement::{self, Released};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::placement::{self, Released};
-use tollgate_core::time::{LedgerTime, Mono, Received};
+use tollgate_core::protocol::command::{Assign, AssignReply, Command, Reply};
 use tollgate_wire::codec;
 
 /// How often the leader looks around.
@@ -457,8 +457,8 @@ mod tests {
     use futures::future::BoxFuture;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::sync::watch;
-    use tollgate_core::command::OpenNode;
-    use tollgate_core::ids::{Incarnation, Nonce};
+    use tollgate_core::base::ids::{Incarnation, Nonce};
+    use tollgate_core::protocol::command::OpenNode;
 
     /// A log that answers nothing; counts the proposals that wait for it.
     struct Stuck {

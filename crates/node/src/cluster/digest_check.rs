@@ -9,8 +9,8 @@
 use crate::storage::REBUILD;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::ids::{Boot, NodeId, SLOTS, Slot};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::ids::{Boot, NodeId, SLOTS, Slot};
+use tollgate_core::base::time::LedgerTime;
 
 /// The maximum size of a request or response. Each slot takes up to three bytes.
 pub const BYTES_MAX: usize = 1024 + 3 * SLOTS as usize;

@@ -13,7 +13,7 @@ use crate::raft::RaftNode;
 use crate::raft::consensus::Consensus;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tollgate_core::ids::{NodeId, Slot};
+use tollgate_core::base::ids::{NodeId, Slot};
 
 /// The time between checks, of which two in a row must find this node leading. It is longer than
 /// the timeout after which a failed node's slots move.

@@ -13,9 +13,9 @@
 
 use crate::cluster::confirm::CONFIRM_INTERVAL;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::ids::{Boot, NodeId, Slot};
+use tollgate_core::base::ids::{Boot, NodeId, Slot};
+use tollgate_core::base::time::{Mono, Received};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::time::{Mono, Received};
 
 /// How long a node may be silent before its slots move: two rounds of confirmations plus network
 /// delay.
@@ -190,10 +190,10 @@ impl FailureDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::command::{Command, Entry, OpenNode};
-    use tollgate_core::ids::{Incarnation, Nonce};
-    use tollgate_core::placement;
-    use tollgate_core::time::LedgerTime;
+    use tollgate_core::base::ids::{Incarnation, Nonce};
+    use tollgate_core::base::time::LedgerTime;
+    use tollgate_core::cluster::placement;
+    use tollgate_core::protocol::command::{Command, Entry, OpenNode};
 
     fn apply(ledger: &mut Ledger, commands: Vec<Command>) {
         let index = ledger.index() + 1;

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tollgate_core::ids::{Boot, NodeId};
+use tollgate_core::base::ids::{Boot, NodeId};
 use tollgate_wire::codec;
 use tollgate_wire::quic::{Accepted, Connection, Dialer, Endpoint, Protocol};
 

@@ -9,7 +9,7 @@ use crate::storage::{REBUILD, lineage};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_wire::quic::{DialError, Dialer, Endpoint, Lineage};
 
 /// The pause between two looks at the other members.

@@ -7,8 +7,8 @@
 use super::joining::{self, NodeQuestion};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tollgate_core::ids::NodeId;
-use tollgate_core::tagged::Advisory;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::base::tagged::Advisory;
 use tollgate_wire::codec;
 use tollgate_wire::quic::Endpoint;
 

@@ -6,7 +6,7 @@
 use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
-use tollgate_core::terms::Network;
+use tollgate_core::model::terms::Network;
 
 /// The `[delivery]` section of a node's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

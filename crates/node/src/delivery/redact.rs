@@ -7,7 +7,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use std::collections::HashSet;
-use tollgate_core::hex;
+use tollgate_core::base::hex;
 
 /// How many letters and digits in a row count as a part of a secret.
 const RUN_LENGTH: usize = 6;

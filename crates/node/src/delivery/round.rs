@@ -8,12 +8,12 @@ use crate::base::clock;
 use crate::raft::consensus::ProposeError;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use tollgate_core::command::Command;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::ledger::delivery::{Destination, Progress, REJECTIONS_MAX};
+use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::delivery::{
     DeliveryReport, DestinationId, DestinationKind, Format, Rejected,
 };
-use tollgate_core::tagged::Tagged;
 
 /// The most items of a round for a destination that takes them one by one.
 const SINGLE_ITEMS_MAX: usize = 50;

@@ -2,8 +2,8 @@
 
 use crate::base::pepper::Pepper;
 use sha2::{Digest, Sha256};
-use tollgate_core::account::Name;
-use tollgate_core::key_details::SealedSecret;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::key_details::SealedSecret;
 use tollgate_core::protocol::delivery::DestinationId;
 
 /// The associated data, which makes a ciphertext useless for any other destination.

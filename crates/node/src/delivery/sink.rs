@@ -4,11 +4,11 @@ use super::HOUR_MS;
 use super::client::Message;
 use super::round::{Item, Plan};
 use tollgate_api::usage::UsageRecord;
-use tollgate_core::account::Name;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::delivery::Destination;
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::delivery::{DestinationId, Format, Settings};
-use tollgate_core::time::LedgerTime;
 
 /// The most CloudEvents in one request.
 pub(crate) const BATCH_SIZE_MAX: u32 = 500;

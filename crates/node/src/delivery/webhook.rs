@@ -7,10 +7,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
 use serde_json::json;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::events::Event;
 use tollgate_core::protocol::delivery::Settings;
-use tollgate_core::time::LedgerTime;
 
 const SECRET_PREFIX: &str = "whsec_";
 

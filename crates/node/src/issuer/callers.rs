@@ -3,15 +3,15 @@
 use crate::base::sealing::SealingKey;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tollgate_core::account::AccountId;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::{Catalog, Refusal, SecretMac};
-use tollgate_core::identity::{IdentityDigest, Lookup, SignatureAlgorithm, Verifier};
-use tollgate_core::key_details::KeyKind;
-use tollgate_core::message::{Principal, ResolveOutcome};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::terms::{CallerTerms, REQUESTS};
-use tollgate_core::time::LedgerTime;
-use tollgate_core::version::EDGE_PROTOCOL_2;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::identity::{IdentityDigest, Lookup, SignatureAlgorithm, Verifier};
+use tollgate_core::model::key_details::KeyKind;
+use tollgate_core::model::terms::{CallerTerms, REQUESTS};
+use tollgate_core::protocol::message::{Principal, ResolveOutcome};
+use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
 
 /// Answers a lookup. `secret` is the HMAC of its hash. Returns the answer,
 /// and the accounts whose first units go along with it.

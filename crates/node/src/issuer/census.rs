@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::Boot;
-use tollgate_core::issuer::Holdings;
-use tollgate_core::message::{Held, Recall, Route};
+use tollgate_core::base::ids::Boot;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::message::{Held, Recall, Route};
+use tollgate_core::quota::issuer::Holdings;
 
 /// Censuses under way at once; a further one is not begun.
 const CENSUSES_MAX: usize = 16;

@@ -5,8 +5,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
-use tollgate_core::share::CONFIRMATION_TTL_MS;
-use tollgate_core::time::{LedgerClock, LedgerTime, Mono, Received, Sent};
+use tollgate_core::base::time::{LedgerClock, LedgerTime, Mono, Received, Sent};
+use tollgate_core::model::share::CONFIRMATION_TTL_MS;
 
 /// Proofs kept whose read index may not be applied yet.
 const PROOFS_MAX: usize = 16;

@@ -1,14 +1,14 @@
 //! The state that a node's tasks share while it hands slots over to other nodes.
 //!
-//! The issuer releases slots ([`tollgate_core::issuer`]) and records here which ones are free. The
+//! The issuer releases slots ([`tollgate_core::quota::issuer`]) and records here which ones are free. The
 //! next confirmation request reports them to the leader, which reassigns them
 //! ([`crate::cluster::coordinator`]). During a graceful shutdown, [`Handover::leave`] releases all
-//! slots. [`tollgate_core::placement`] chooses their new issuers.
+//! slots. [`tollgate_core::cluster::placement`] chooses their new issuers.
 
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
 
 /// How long a stop waits until others issue its slots.
 pub const LEAVE_DEADLINE: Duration = Duration::from_secs(2);

@@ -28,20 +28,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tollgate_core::account::AccountId;
+use tollgate_core::base::ids::{Boot, NodeId, Slot};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::{LedgerTime, Mono, Received};
 use tollgate_core::catalog::SecretMac;
-use tollgate_core::command::{Attendance, Command, PositionReply, Reply};
-use tollgate_core::divider::{self, Divider};
-use tollgate_core::identity::Lookup;
-use tollgate_core::ids::{Boot, NodeId, Slot};
-use tollgate_core::issuer::{Counts, Holdings, Issuer, Output, ResolveLease};
 use tollgate_core::ledger::{EdgeBoot, Ledger};
-use tollgate_core::message::{
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::identity::Lookup;
+use tollgate_core::protocol::command::{Attendance, Command, PositionReply, Reply};
+use tollgate_core::protocol::estimates::EstimateAsks;
+use tollgate_core::protocol::message::{
     Demand, Held, Lease, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome, SlotAnswer,
 };
-use tollgate_core::protocol::estimates::EstimateAsks;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::{LedgerTime, Mono, Received};
+use tollgate_core::quota::issuer::{Counts, Holdings, Issuer, Output, ResolveLease};
+use tollgate_core::shares::divider::{self, Divider};
 
 /// The capacity of the issuer's queue, for all edges together. While it is full, their streams are
 /// not read.
@@ -366,7 +366,7 @@ impl IssuerTask {
                 Input::Connected(boot, outlet, protocol) => {
                     self.outlets.insert(boot, outlet);
                     self.issuer.handle_connected(boot);
-                    if protocol < tollgate_core::version::EDGE_PROTOCOL_2 {
+                    if protocol < tollgate_core::protocol::version::EDGE_PROTOCOL_2 {
                         self.issuer.handle_outdated(boot);
                     }
                 }

@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tollgate_core::lessee::LEASE_LINES_MAX;
-use tollgate_core::message::{
+use tollgate_core::protocol::message::{
     LeaseAnswer, NodeMessage, ResolveOutcome, SharesOutcome, SlotAnswer, SlotOutcome, SlotShares,
 };
+use tollgate_core::quota::lessee::LEASE_LINES_MAX;
 
 /// Messages that the issuer takes from its queue before it releases the replica's lock.
 pub const TAKEN_AT_ONCE: usize = 32;
@@ -111,8 +111,8 @@ fn lines(message: &NodeMessage) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::ids::{Boot, Epoch, Revision, Slot};
-    use tollgate_core::message::Route;
+    use tollgate_core::base::ids::{Boot, Epoch, Revision, Slot};
+    use tollgate_core::protocol::message::Route;
 
     fn answer(slots: u16) -> NodeMessage {
         let part = |slot| SlotAnswer {

@@ -5,7 +5,7 @@
 //! `raft/proposer.rs` builds batches and [`crate::machine`] applies them.
 
 use serde::{Deserialize, Serialize};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_wire::codec::{self, DecodeError, EncodeError};
 
 /// The maximum size of an uncompressed batch. It must fit a log record even if it does not

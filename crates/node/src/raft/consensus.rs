@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tollgate_core::command::{Command, Reply};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_wire::codec;
 
 /// The maximum size of an encoded command, so that it fits a log entry of 64 KiB.

@@ -16,7 +16,7 @@ use futures::stream::FuturesUnordered;
 use openraft::ReadPolicy;
 use serde_bytes::ByteBuf;
 use tokio::sync::watch;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_wire::frame::{COALESCE_MAX, Class};
 use tollgate_wire::quic::{Accepted, CloseCode, Connection, Framed};
 

@@ -5,7 +5,7 @@
 //! leader's knowledge and makes the change.
 
 use std::collections::BTreeSet;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 
 /// The maximum number of members. It takes two more members to tolerate one more failure, and every
 /// commit waits for more disks.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{BasicNode, EntryPayload, Instant, Precondition};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 
 use super::RaftNode;
 use super::node::Metrics;

@@ -13,8 +13,8 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{BasicNode, ServerState};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
-use tollgate_core::ids::NodeId;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_http::metrics::Histogram;
 use tollgate_wire::frame::Class;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_wire::quic::{AcceptError, DialError, Lineage};
 
 /// The protocol between the nodes of Tollgate 0.1.0.

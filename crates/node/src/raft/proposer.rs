@@ -681,7 +681,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_that_nodes_could_not_apply_is_not_queued() {
-        let ledger = machine::SharedLedger::new(tollgate_core::ids::Incarnation(1));
+        let ledger = machine::SharedLedger::new(tollgate_core::base::ids::Incarnation(1));
         let check = ledger.machine().read().unwrap().command_check();
         let (queue, mut incoming) = Queue::new(check);
         let unknown = vec![250, 1, 2];
@@ -691,7 +691,8 @@ mod tests {
         assert!(matches!(fates[..], [Fate::NotTaken(_)]), "{fates:?}");
         assert!(incoming.0.try_recv().is_err());
 
-        let tick = tollgate_wire::codec::encode(&tollgate_core::command::Command::Tick).unwrap();
+        let tick =
+            tollgate_wire::codec::encode(&tollgate_core::protocol::command::Command::Tick).unwrap();
         let _reply = queue.submit(tick, Duration::ZERO);
         assert!(incoming.0.try_recv().is_ok());
     }

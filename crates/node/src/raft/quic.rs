@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_wire::frame::{COALESCE_MAX, Class, FrameReadError, PushError};
 use tollgate_wire::quic::{Connection, Dialer, Endpoint, Framed, Protocol};
 

@@ -9,10 +9,10 @@ use crate::cluster::confirm;
 use crate::cluster::versions::Survey;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tollgate_core::account::Name;
-use tollgate_core::admin::{AdminCommand, Change};
-use tollgate_core::command::Command;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
+use tollgate_core::ledger::admin::{AdminCommand, Change};
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::command::Command;
 
 /// The pause before the leader or a silent founder is asked again.
 const PAUSE: Duration = Duration::from_millis(100);

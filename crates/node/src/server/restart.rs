@@ -4,7 +4,7 @@
 use crate::admin::AdminState;
 use crate::storage::buckets;
 use std::sync::Arc;
-use tollgate_core::command::Command;
+use tollgate_core::protocol::command::Command;
 
 /// How often a command is proposed. The leader of a cluster that has just started may change.
 const ATTEMPTS: usize = 3;

@@ -27,10 +27,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tollgate_core::admin::AdminReply;
-use tollgate_core::cluster_info::ClusterInfo;
-use tollgate_core::command::{Command, NamePepperReply, OpenNode, OpenNodeReply, Reply};
-use tollgate_core::ids::{Boot, Nonce};
+use tollgate_core::base::ids::{Boot, Nonce};
+use tollgate_core::ledger::admin::AdminReply;
+use tollgate_core::protocol::cluster_info::ClusterInfo;
+use tollgate_core::protocol::command::{Command, NamePepperReply, OpenNode, OpenNodeReply, Reply};
 use tollgate_wire::quic::{CloseCode, Connection, Endpoint, Lineage, Protocol};
 use tollgate_wire::tls::{LOOK_EVERY, Tls};
 
@@ -443,7 +443,7 @@ mod tests {
         let dialling = Endpoint::dialling(&edge).unwrap();
         let address = listening.local_addr().unwrap();
         let accepted = async { listening.accept().await.unwrap().establish().await };
-        let dialled = dialling.dial(tollgate_core::ids::NodeId(1), address, Protocol::Edge);
+        let dialled = dialling.dial(tollgate_core::base::ids::NodeId(1), address, Protocol::Edge);
         let (dialled, accepted) = tokio::join!(dialled, accepted);
         let (dialled, accepted) = (dialled.unwrap(), accepted.unwrap());
 

@@ -1,11 +1,11 @@
 //! Sends the catalog's routes to an edge.
 
 use super::connection::Contact;
-use tollgate_core::ids::Revision;
-use tollgate_core::message::{ApiRoutes, NodeMessage};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::terms::ITEM_BYTES_MAX;
-use tollgate_core::version::EDGE_PROTOCOL_2;
+use tollgate_core::base::ids::Revision;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::model::terms::ITEM_BYTES_MAX;
+use tollgate_core::protocol::message::{ApiRoutes, NodeMessage};
+use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
 use tollgate_wire::frame::Class;
 
 /// The space for routes in one message.

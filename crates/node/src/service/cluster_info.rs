@@ -11,11 +11,11 @@ use crate::storage::Store;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tollgate_core::cluster_info::{ClusterInfo, Member, MemberList};
-use tollgate_core::ids::{Boot, NodeId};
-use tollgate_core::message::NodeMessage;
-use tollgate_core::tagged::Advisory;
-use tollgate_core::version::EDGE_PROTOCOL_2;
+use tollgate_core::base::ids::{Boot, NodeId};
+use tollgate_core::base::tagged::Advisory;
+use tollgate_core::protocol::cluster_info::{ClusterInfo, Member, MemberList};
+use tollgate_core::protocol::message::NodeMessage;
+use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
 
 /// Keeps `sender` up to date until the node stops.
 ///

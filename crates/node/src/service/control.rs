@@ -12,13 +12,13 @@ use crate::issuer::outgoing::Waiting;
 use crate::raft::consensus::ProposeError;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tollgate_core::command::{Command, OpenSession, OpenSessionReply, Reply};
-use tollgate_core::ids::{Boot, Nonce, Revision, SessionId};
+use tollgate_core::base::ids::{Boot, Nonce, Revision, SessionId};
+use tollgate_core::base::time::Received;
 use tollgate_core::ledger::EdgeBoot;
-use tollgate_core::message::{EdgeMessage, Hello, NodeMessage, Sender};
+use tollgate_core::protocol::command::{Command, OpenSession, OpenSessionReply, Reply};
+use tollgate_core::protocol::message::{EdgeMessage, Hello, NodeMessage, Sender};
 use tollgate_core::protocol::traffic::{CheckTotals, REASONS_MAX};
-use tollgate_core::time::Received;
-use tollgate_core::version::agree_edge_protocol;
+use tollgate_core::protocol::version::agree_edge_protocol;
 use tollgate_wire::codec;
 use tollgate_wire::frame::Class;
 use tollgate_wire::quic::Framed;
@@ -222,7 +222,7 @@ async fn bind_to(contact: &Contact, boot: Boot) -> Result<(), Violation> {
 async fn known_session(
     contact: &Contact,
     boot: Boot,
-) -> Option<(SessionId, tollgate_core::account::Name)> {
+) -> Option<(SessionId, tollgate_core::model::account::Name)> {
     let service = &contact.service;
     let known = || {
         let ledger = service.ledger.read();

@@ -2,11 +2,11 @@
 
 use super::connection::Contact;
 use tokio::sync::Mutex;
-use tollgate_core::identity::AcceptedCredentials;
-use tollgate_core::message::NodeMessage;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::model::identity::AcceptedCredentials;
 use tollgate_core::protocol::credentials::PROVIDERS_BYTES_MAX;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::version::EDGE_PROTOCOL_2;
+use tollgate_core::protocol::message::NodeMessage;
+use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
 use tollgate_wire::frame::Class;
 
 const _: () = assert!(PROVIDERS_BYTES_MAX + 256 <= Class::Control.payload_max());

@@ -8,10 +8,10 @@ use crate::issuer::Input;
 use crate::issuer::outgoing::Waiting;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tollgate_core::ids::SLOTS;
-use tollgate_core::lessee::LEASE_LINES_MAX;
-use tollgate_core::message::{EdgeMessage, SlotDemand, SlotLease};
-use tollgate_core::share::SHARE_LINES_MAX;
+use tollgate_core::base::ids::SLOTS;
+use tollgate_core::model::share::SHARE_LINES_MAX;
+use tollgate_core::protocol::message::{EdgeMessage, SlotDemand, SlotLease};
+use tollgate_core::quota::lessee::LEASE_LINES_MAX;
 use tollgate_wire::quic::Framed;
 
 /// The maximum number of lines in one message, where each slot's part counts as one more. The

@@ -6,7 +6,7 @@
 //! [`super::connection`].
 
 use std::collections::BTreeMap;
-use tollgate_core::account::Name;
+use tollgate_core::model::account::Name;
 
 /// Counts each edge's connections against the node's limit. `C` is what closes a connection.
 #[derive(Debug)]

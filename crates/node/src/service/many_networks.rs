@@ -5,9 +5,9 @@
 use super::Violation;
 use super::connection::Contact;
 use tokio::sync::mpsc;
-use tollgate_core::command::{Command, ManyNetworks};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::version::EDGE_PROTOCOL_2;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::protocol::command::{Command, ManyNetworks};
+use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
 
 /// The most reports of one edge that wait to be proposed. Further ones are dropped.
 pub(super) const REPORTS_MAX: usize = 256;

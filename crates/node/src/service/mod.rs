@@ -32,9 +32,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tollgate_core::account::Name;
-use tollgate_core::cluster_info::ClusterInfo;
-use tollgate_core::ids::{Boot, NodeId, SessionId};
+use tollgate_core::base::ids::{Boot, NodeId, SessionId};
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::cluster_info::ClusterInfo;
 use tollgate_wire::quic::{CONNECTIONS_MAX, Connection};
 use traffic::TrafficHistory;
 
@@ -42,7 +42,7 @@ use traffic::TrafficHistory;
 pub(crate) type Serving = watch::Receiver<Option<Arc<Service>>>;
 
 /// Lowest and highest version of the edge protocol spoken here.
-pub const PROTOCOL_VERSIONS: (u16, u16) = tollgate_core::version::EDGE_PROTOCOLS;
+pub const PROTOCOL_VERSIONS: (u16, u16) = tollgate_core::protocol::version::EDGE_PROTOCOLS;
 
 /// A connection is closed if it has not sent `Hello` and named its boot within this time.
 pub const HELLO_DEADLINE: Duration = Duration::from_secs(10);

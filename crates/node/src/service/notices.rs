@@ -6,8 +6,8 @@ use crate::machine::SharedLedger;
 use crate::raft::consensus::Consensus;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tollgate_core::ids::{Revision, Slot};
-use tollgate_core::message::Route;
+use tollgate_core::base::ids::{Revision, Slot};
+use tollgate_core::protocol::message::Route;
 
 /// What edges are told of without asking.
 #[derive(Clone, Debug)]

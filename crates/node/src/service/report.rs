@@ -15,14 +15,14 @@ use crate::base::clock;
 use crate::raft::consensus::ProposeError;
 use std::sync::Arc;
 use std::time::Duration;
-use tollgate_core::command::{CloseSession, Command, Reply, Report, ReportReply};
-use tollgate_core::ids::SessionId;
-use tollgate_core::message::{EdgeMessage, NodeMessage, SessionAnswer};
+use tollgate_core::base::ids::SessionId;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::Mono;
+use tollgate_core::protocol::command::{CloseSession, Command, Reply, Report, ReportReply};
+use tollgate_core::protocol::message::{EdgeMessage, NodeMessage, SessionAnswer};
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::reporter::PATIENCE_MS;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::Mono;
-use tollgate_core::version::CLUSTER_VERSION_3;
+use tollgate_core::protocol::version::CLUSTER_VERSION_3;
+use tollgate_core::quota::reporter::PATIENCE_MS;
 use tollgate_wire::quic::Framed;
 
 /// An edge that reports again within this time of a reply has more usage than fits one report, so

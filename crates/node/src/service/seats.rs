@@ -8,11 +8,11 @@ use super::connection::Contact;
 use super::{Violation, count};
 use crate::base::clock;
 use tokio::sync::mpsc;
-use tollgate_core::command::{Command, Reply};
-use tollgate_core::message::NodeMessage;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::protocol::command::{Command, Reply};
+use tollgate_core::protocol::message::NodeMessage;
 use tollgate_core::protocol::seats::{SEAT_ASKS_MAX, SeatAnswers, SeatAsk, SeatAsks};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::version::EDGE_PROTOCOL_2;
+use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
 
 /// The most claims and renewals of one edge that wait to be proposed.
 pub(super) const CLAIMS_MAX: usize = 32 * SEAT_ASKS_MAX;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 use tollgate_api::traffic::{Traffic, TrafficStep};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::protocol::traffic::{CheckTotals, REASONS_MAX, TRAFFIC_INTERVAL_MS};
-use tollgate_core::time::LedgerTime;
 
 /// The length of one step.
 const STEP_MS: u64 = 10_000;
@@ -98,7 +98,7 @@ fn add_refused(step: &mut TrafficStep, reason: &str, count: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::account::Name;
+    use tollgate_core::model::account::Name;
 
     const NOON: u64 = 12 * 3_600_000;
 

@@ -9,8 +9,8 @@ use super::fault::{At, StoreError};
 use super::folder;
 use std::path::Path;
 use std::{fs, io};
-use tollgate_core::command::Command;
-use tollgate_core::digest::hash64;
+use tollgate_core::base::digest::hash64;
+use tollgate_core::protocol::command::Command;
 use tollgate_wire::codec;
 
 const FILE_NAME: &str = "buckets";

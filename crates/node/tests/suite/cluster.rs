@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::nodes::{Cluster, eventually, until};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_node::consensus::{Consensus, PROPOSE_DEADLINE};
 use tollgate_node::raft::{Heir, ProposeError, Settings};
 

@@ -8,7 +8,7 @@ use std::sync::Once;
 
 use crate::toy::{self, append, apply, entry, log_id};
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
-use tollgate_core::ids::Incarnation;
+use tollgate_core::base::ids::Incarnation;
 use tollgate_core::ledger::records::{CLUSTER_VERSION, Record, RecordKey};
 use tollgate_node::batch::Batch;
 use tollgate_node::machine::SharedLedger;

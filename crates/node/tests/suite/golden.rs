@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
-use tollgate_core::hex;
+use tollgate_core::base::hex;
 use tollgate_node::batch::Batch;
 use tollgate_node::raft::types::{Entry, Membership, Vote};
 use tollgate_node::storage::{Store, StoreConfig};
@@ -71,7 +71,7 @@ async fn a_data_directory_keeps_its_bytes() {
         writeln!(text, "snapshot: {}", hex::encode(&bytes)).unwrap();
     }
     let batch = Batch {
-        time: tollgate_core::time::LedgerTime(1_700_000_000_000),
+        time: tollgate_core::base::time::LedgerTime(1_700_000_000_000),
         commands: vec![b"first"[..].into(), b"second"[..].into()],
     };
     writeln!(text, "batch: {}", hex::encode(&batch.pack().unwrap())).unwrap();

@@ -126,7 +126,7 @@ fn json(body: &Value) -> Result<Bytes, Failure> {
 pub fn draw_key() -> Result<String, Failure> {
     let mut bytes = [0_u8; KEY_BYTES];
     getrandom::fill(&mut bytes).map_err(Failure::failed)?;
-    Ok(tollgate_core::hex::encode(&bytes))
+    Ok(tollgate_core::base::hex::encode(&bytes))
 }
 
 impl AdminClient {

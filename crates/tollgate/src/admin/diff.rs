@@ -10,13 +10,15 @@ use crate::cli::terminal::one_line;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::WindowId;
-use tollgate_core::calendar::{Changed, StatedCalendar};
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::file::{
+    KeyEntry, LicenseEntry, LimitEntry, PlanEntry, calendar_fields,
+};
 use tollgate_core::catalog::model::FormerPlan;
 use tollgate_core::catalog::{Limit, SwitchedWindow};
-use tollgate_core::file::{KeyEntry, LicenseEntry, LimitEntry, PlanEntry, calendar_fields};
-use tollgate_core::terms::{KeyTerms, LicenseTerms, PlanTerms};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::account::WindowId;
+use tollgate_core::model::calendar::{Changed, StatedCalendar};
+use tollgate_core::model::terms::{KeyTerms, LicenseTerms, PlanTerms};
 
 /// The number of records that are shown. The rest are only counted, except with `--output json`.
 pub const SHOWN_MAX: usize = 200;
@@ -298,9 +300,9 @@ fn shown(value: Option<&Value>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::account::{Name, Per};
     use tollgate_core::catalog::{Allowance, OnUnavailable, Pace};
-    use tollgate_core::rate::Rate;
+    use tollgate_core::model::account::{Name, Per};
+    use tollgate_core::model::rate::Rate;
 
     #[test]
     fn limits_and_calendars_read_as_in_files() {

@@ -12,10 +12,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::access::{ApprovalPolicy, Me};
 use tollgate_api::catalog::Route;
-use tollgate_core::account::Environment;
-use tollgate_core::credential::{self, RANDOM_BYTES};
-use tollgate_core::ids::Slot;
-use tollgate_core::version::CLUSTER_VERSION_3;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential::{self, RANDOM_BYTES};
+use tollgate_core::protocol::version::CLUSTER_VERSION_3;
 
 /// The number of customers whose quota the load uses up. They come first.
 pub(super) const SMALL_CUSTOMERS: usize = 6;
@@ -236,7 +236,7 @@ impl TestCatalog {
             "id": key.id,
             "license": self.customers[key.customer].id,
             "environment": "test",
-            "secret_sha256": tollgate_core::hex::encode(&presented.secret_sha256()),
+            "secret_sha256": tollgate_core::base::hex::encode(&presented.secret_sha256()),
         }))
     }
 

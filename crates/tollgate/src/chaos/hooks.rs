@@ -59,7 +59,7 @@ fn seconds<const N: u64>() -> Duration {
 }
 
 fn duration<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
-    let duration = tollgate_core::duration::deserialize(from)?;
+    let duration = tollgate_core::base::duration::deserialize(from)?;
     match DURATIONS.contains(&duration) {
         true => Ok(duration),
         false => Err(serde::de::Error::custom("expected between 1s and 1h")),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::ledger::UsageTotal;
 use tollgate_api::statements::Statement;
-use tollgate_core::audit::{Action, AuditEntry, Head, verify_from};
+use tollgate_core::protocol::audit::{Action, AuditEntry, Head, verify_from};
 
 const PAGE: usize = 1000;
 

@@ -24,7 +24,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_api::catalog::Route;
 use tollgate_api::cluster::NodeStatus;
-use tollgate_core::audit::Head;
+use tollgate_core::protocol::audit::Head;
 
 const STATUS: &str = "/admin/v1/status";
 

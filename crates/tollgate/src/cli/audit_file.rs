@@ -2,7 +2,7 @@
 //!
 //! The file has one JSON entry per line, starting with the first entry. Each line must match the
 //! entry's serialized form byte for byte, so that added fields are detected too. The hash chain
-//! itself is defined in [`tollgate_core::audit`].
+//! itself is defined in [`tollgate_core::protocol::audit`].
 
 use crate::cli::output::Failure;
 use std::collections::BTreeSet;
@@ -10,8 +10,8 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use tollgate_core::audit::{AuditEntry, Head, verify_from};
-use tollgate_core::hex;
+use tollgate_core::base::hex;
+use tollgate_core::protocol::audit::{AuditEntry, Head, verify_from};
 
 /// The longest line that is read, in bytes. The strings of an entry are bounded, so real entries
 /// are far shorter.
@@ -261,10 +261,10 @@ fn verify_lines(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::account::Name;
-    use tollgate_core::audit::Action;
-    use tollgate_core::ids::Revision;
-    use tollgate_core::time::LedgerTime;
+    use tollgate_core::base::ids::Revision;
+    use tollgate_core::base::time::LedgerTime;
+    use tollgate_core::model::account::Name;
+    use tollgate_core::protocol::audit::Action;
 
     fn chain(length: u64) -> Vec<AuditEntry> {
         let mut previous = [0; 32];

@@ -15,8 +15,8 @@ use serde_json::Value;
 use std::fmt::Display;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tollgate_core::audit::{AuditEntry, Head};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::protocol::audit::{AuditEntry, Head};
 
 /// The number of entries requested per page.
 const PAGE: usize = 1000;

@@ -9,7 +9,7 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_wire::certs::{Authority, CA_KEY, Validity};
 use tollgate_wire::identity::Role;
 
@@ -151,7 +151,7 @@ fn pepper(dir: &Path) -> Result<Made, Failure> {
     }
     let mut bytes = [0_u8; PEPPER_BYTES];
     getrandom::fill(&mut bytes).map_err(Failure::failed)?;
-    let text = tollgate_core::hex::encode(&bytes);
+    let text = tollgate_core::base::hex::encode(&bytes);
     let failed = |e| Failure::failed(format!("{}: {e}", file.display()));
     let mut open = fs::OpenOptions::new();
     let mut out = open

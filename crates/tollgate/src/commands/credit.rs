@@ -6,7 +6,7 @@ use crate::admin::responses;
 use crate::cli::args::Credit;
 use crate::cli::output::{Failure, Format, number, say, show, table};
 use serde_json::{Value, json};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 const PATH: &str = "/admin/v1/credits";
 

@@ -18,7 +18,7 @@ use tollgate_api::delivery::{
     DeliverySecret, DeliveryStatus, DestinationChanged, RejectedDelivery, SelectRejected,
     UpdateSink, UpdateWebhook,
 };
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 /// The number of rows requested per page.
 const PAGE: usize = 1000;

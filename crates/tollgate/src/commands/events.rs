@@ -6,7 +6,7 @@ use crate::admin::responses;
 use crate::cli::args::Events;
 use crate::cli::output::{Failure, Format, number, say, show, table, warn};
 use serde_json::Value;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 /// Runs the command.
 ///

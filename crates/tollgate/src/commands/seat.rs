@@ -7,7 +7,7 @@ use crate::admin::responses::{filtered, pages};
 use crate::cli::args::{Seat, SeatChange};
 use crate::cli::output::{Failure, Format, say, show, table};
 use serde_json::{Value, json};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 /// The number of rows requested per page.
 const PAGE: usize = 1000;

@@ -4,7 +4,7 @@ use crate::cli::args::Server;
 use crate::cli::output::{Exit, Failure};
 use crate::cli::settings::{Environment, NODE_PREFIX, invalid};
 use std::path::Path;
-use tollgate_core::version::CLUSTER_VERSION;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_node::config::{ConfigError, ServerConfig};
 use tollgate_node::fatal::EXIT_REMOVED;
 use tollgate_node::server::{EXIT_CONFIG, ServerError};

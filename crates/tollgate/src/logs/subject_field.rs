@@ -4,7 +4,7 @@ use crate::logs::address::is_private;
 use crate::logs::parser::{Entry, LogLine, NO_CLIENT};
 use std::borrow::Cow;
 use std::net::IpAddr;
-use tollgate_core::subject::network;
+use tollgate_core::model::subject::network;
 
 /// The field of a log line that identifies the customer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

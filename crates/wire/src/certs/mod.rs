@@ -19,7 +19,7 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// Files of the CA in its directory.

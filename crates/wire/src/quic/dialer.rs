@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 
 /// Wait after the first failed dial; doubles with each further one.
 pub const BACKOFF_FIRST: Duration = Duration::from_millis(50);

@@ -86,7 +86,7 @@ mod tests {
                 "01000000000000000200000000000000",
             ),
         ] {
-            assert_eq!(tollgate_core::hex::encode(&lineage.to_bytes()), hex);
+            assert_eq!(tollgate_core::base::hex::encode(&lineage.to_bytes()), hex);
             assert_eq!(Lineage::from_bytes(&lineage.to_bytes()), Some(lineage));
         }
         assert_eq!(Lineage::from_bytes(&[0; 9]), None);

@@ -37,7 +37,7 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 
 /// A peer that is silent for this long counts as gone. It is shorter than an edge's contact timeout
 /// of 5 s. A peer that has *restarted* is noticed immediately, through a stateless reset.

@@ -12,36 +12,36 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::{Debug, Write};
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Environment, Name, Per, Window, WindowId};
-use tollgate_core::admin::{AdminCommand, AdminReply, Census, Change, Item};
-use tollgate_core::calendar::{Calendar, StatedCalendar};
+use tollgate_core::base::ids::{
+    AskNo, Boot, ContactNo, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Rev, Revision, Seq,
+    SessionId, Slot,
+};
+use tollgate_core::base::tagged::{Advisory, Tagged};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::{
     Allowance, LicenseStatus, Limit, OnSwitch, OnUnavailable, Overage, Pace, PepperId, Problem,
     SecretMac,
 };
-use tollgate_core::cluster_info::{ClusterId, ClusterInfo, Member, MemberList};
-use tollgate_core::command::{
+use tollgate_core::ledger::absence::Absence;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Census, Change, Item};
+use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::model::account::{AccountId, Environment, Name, Per, Window, WindowId};
+use tollgate_core::model::calendar::{Calendar, StatedCalendar};
+use tollgate_core::model::rate::Rate;
+use tollgate_core::model::share::Share;
+use tollgate_core::protocol::cluster_info::{ClusterId, ClusterInfo, Member, MemberList};
+use tollgate_core::protocol::command::{
     Assign, AssignReply, Attendance, BucketLine, Buckets, CloseSession, Command, Entry,
     LineOutcome, NamePepperReply, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Position,
     PositionLine, PositionOutcome, PositionReply, Reply, Report, ReportReply, SetClusterId,
     SpentLine, UsageLine,
 };
-use tollgate_core::ids::{
-    AskNo, Boot, ContactNo, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Rev, Revision, Seq,
-    SessionId, Slot,
-};
-use tollgate_core::ledger::absence::Absence;
-use tollgate_core::ledger::records::{Record, RecordKey};
-use tollgate_core::message::{
+use tollgate_core::protocol::message::{
     AnswerLine, Ask, AskAnswer, Demand, DemandLine, EdgeMessage, Held, Hello, Lease, LeaseAnswer,
     LeaseLine, LeaseState, NodeMessage, Principal, PrincipalLimit, Recall, Rejoin, Rejoined,
     Resolve, ResolveAnswer, ResolveOutcome, Route, Sender, SessionAnswer, ShareLine, ShareLines,
     Shares, SharesOutcome, SlotAnswer, SlotDemand, SlotLease, SlotOutcome, SlotShares, Standing,
 };
-use tollgate_core::rate::Rate;
-use tollgate_core::share::Share;
-use tollgate_core::tagged::{Advisory, Tagged};
-use tollgate_core::time::LedgerTime;
 use tollgate_wire::codec::{DecodeError, budget, decode, encode};
 
 const BUDGET: usize = budget(64 * 1024);
@@ -181,12 +181,12 @@ fn senders() -> Vec<Sender> {
     ]
 }
 
-fn caller_terms() -> tollgate_core::terms::CallerTerms {
-    let mut terms = tollgate_core::terms::CallerTerms {
+fn caller_terms() -> tollgate_core::model::terms::CallerTerms {
+    let mut terms = tollgate_core::model::terms::CallerTerms {
         meters: [name("tokens")].into(),
         credited: [name("calls")].into(),
         allow_ip: vec!["203.0.113.0/24".parse().unwrap()],
-        ending: tollgate_core::terms::Ending::PastDue,
+        ending: tollgate_core::model::terms::Ending::PastDue,
         status: Some(tollgate_core::catalog::LicenseStatus::PastDue),
         ..Default::default()
     };
@@ -195,8 +195,9 @@ fn caller_terms() -> tollgate_core::terms::CallerTerms {
 }
 
 fn api_routes() -> NodeMessage {
-    let route = tollgate_core::routes::Route::new(name("list"), "GET /orders".parse().unwrap());
-    NodeMessage::ApiRoutes(Tagged(tollgate_core::message::ApiRoutes {
+    let route =
+        tollgate_core::model::routes::Route::new(name("list"), "GET /orders".parse().unwrap());
+    NodeMessage::ApiRoutes(Tagged(tollgate_core::protocol::message::ApiRoutes {
         revision: Revision::default(),
         is_first: true,
         is_last: false,
@@ -442,11 +443,11 @@ fn changes() -> Vec<Change> {
         },
         Change::RaiseClusterVersion { to: 2 },
         crate::golden_licensing::restricted_key(),
-        Change::from(tollgate_core::credit::NewCredit {
+        Change::from(tollgate_core::protocol::credit::NewCredit {
             license: name("acme-pro"),
             meter: name("tokens"),
             units: 70_000,
-            expires: Some(tollgate_core::credit::Expiry::AfterMs(86_400_000)),
+            expires: Some(tollgate_core::protocol::credit::Expiry::AfterMs(86_400_000)),
         }),
         Change::AssignSeat(crate::golden_seats::id()),
         Change::ReleaseSeat(crate::golden_seats::id()),
@@ -571,8 +572,8 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-fn many_networks() -> Tagged<tollgate_core::command::ManyNetworks> {
-    Tagged(tollgate_core::command::ManyNetworks {
+fn many_networks() -> Tagged<tollgate_core::protocol::command::ManyNetworks> {
+    Tagged(tollgate_core::protocol::command::ManyNetworks {
         key: name("k1"),
         networks: 20,
     })
@@ -771,7 +772,7 @@ fn what_the_log_carries() {
         crate::golden_delivery::changes().last().unwrap(),
     ];
     frozen("change.txt", &[changes(), of_version_3].concat());
-    let tagged = tollgate_core::admin::TaggedItem::NoRoutes.into();
+    let tagged = tollgate_core::ledger::admin::TaggedItem::NoRoutes.into();
     frozen("item.txt", &[items(), vec![tagged]].concat());
     frozen("environment.txt", &[Environment::Live, Environment::Test]);
     frozen(

@@ -9,21 +9,21 @@ use expect_test::expect_file;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
-use tollgate_core::account::Name;
-use tollgate_core::admin::access::{
+use tollgate_core::base::hex;
+use tollgate_core::base::ids::{NodeId, Revision};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::ledger::admin::access::{
     AccessKey, AccessRecord, ApiUse, ChangeRequest, Decision, Difference, Outcome, Policy, Token,
 };
-use tollgate_core::admin::replies::Holder;
-use tollgate_core::admin::{AdminReply, Change, TaggedItem};
-use tollgate_core::audit::Action;
-use tollgate_core::hex;
-use tollgate_core::ids::{NodeId, Revision};
+use tollgate_core::ledger::admin::replies::Holder;
+use tollgate_core::ledger::admin::{AdminReply, Change, TaggedItem};
 use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::{
     AccessChange, AccessReply, AdminRole, NewToken, ResourceKind,
 };
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::protocol::audit::Action;
 use tollgate_wire::codec::{budget, decode, encode};
 
 fn name(text: &str) -> Name {

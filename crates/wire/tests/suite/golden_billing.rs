@@ -7,9 +7,9 @@ use expect_test::expect_file;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
-use tollgate_core::account::{Environment, Name, Window};
-use tollgate_core::digest::hash64;
-use tollgate_core::hex;
+use tollgate_core::base::digest::hash64;
+use tollgate_core::base::hex;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::billing::archive::ArchiveEntry;
 use tollgate_core::ledger::billing::periods::{BillingPeriod, ClosedPeriods, TotalKey};
 use tollgate_core::ledger::billing::sealing::{Round, UnsealedKey, UsageRecord};
@@ -20,9 +20,9 @@ use tollgate_core::ledger::billing::statement::{Closing, Correction, Line, State
 use tollgate_core::ledger::billing::stored::{BillingKey, BillingRecord};
 use tollgate_core::ledger::billing::{Head, Settings};
 use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::model::account::{Environment, Name, Window};
 use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::billing::{BillingChange, Part};
-use tollgate_core::time::LedgerTime;
 use tollgate_wire::codec;
 
 const BUDGET: usize = codec::budget(64 * 1024);

@@ -10,21 +10,21 @@ use expect_test::expect_file;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::admin::{Change, Item, TaggedItem};
+use tollgate_core::base::hex;
+use tollgate_core::base::ids::{Incarnation, Revision};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::{CatalogKey, CatalogRecord, PepperId, SecretMac};
-use tollgate_core::hex;
-use tollgate_core::identity::{
+use tollgate_core::ledger::admin::{Change, Item, TaggedItem};
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::identity::{
     AcceptedCredentials, IdentityDigest, IdentityProvider, SignatureAlgorithm, Verifier,
 };
-use tollgate_core::ids::{Incarnation, Revision};
-use tollgate_core::key_details::{DeclaredCaller, KeyDetails, KeyKind, SealedSecret};
+use tollgate_core::model::key_details::{DeclaredCaller, KeyDetails, KeyKind, SealedSecret};
+use tollgate_core::model::terms::{CallerTerms, KeyTerms};
 use tollgate_core::protocol::credentials::{
     CredentialItem, ImportedKey, KeyChange, SharedSecretKey,
 };
-use tollgate_core::tagged::Tagged;
-use tollgate_core::terms::{CallerTerms, KeyTerms};
-use tollgate_core::time::LedgerTime;
 use tollgate_wire::codec::{budget, decode, encode};
 
 const MAC: SecretMac = SecretMac {

@@ -10,23 +10,23 @@ use expect_test::expect_file;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::admin::Change;
+use tollgate_core::base::hex;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::expiries::{Expiring, ExpiryNotice};
-use tollgate_core::command::Command;
-use tollgate_core::hex;
-use tollgate_core::key_details::SealedSecret;
+use tollgate_core::ledger::admin::Change;
 use tollgate_core::ledger::delivery::{
     DeliveryKey, DeliveryRecord, Destination, Progress, Rejection,
 };
 use tollgate_core::ledger::events::EventKind;
 use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::key_details::SealedSecret;
+use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::delivery::{
     DeliveryReport, DestinationAction, DestinationChange, DestinationId, DestinationKind, Format,
     NewSecret, Rejected, Settings,
 };
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
 use tollgate_wire::codec::{budget, decode, encode};
 
 fn name(text: &str) -> Name {

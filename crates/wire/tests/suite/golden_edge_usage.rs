@@ -1,10 +1,10 @@
 //! The dates of reports and the counts of checks whose encoding the golden files freeze.
 
-use tollgate_core::account::Name;
+use tollgate_core::base::tagged::{Advisory, Tagged};
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::report_date::ReportDate;
 use tollgate_core::protocol::traffic::CheckTotals;
-use tollgate_core::tagged::{Advisory, Tagged};
-use tollgate_core::time::LedgerTime;
 
 pub(crate) fn date() -> Tagged<ReportDate> {
     let happened = LedgerTime(1_797_000_000_000);

@@ -5,10 +5,10 @@
     reason = "helpers of tests, which clippy does not see as such"
 )]
 
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{Boot, Incarnation, Rev, Revision, Seq};
+use tollgate_core::base::ids::{Boot, Incarnation, Rev, Revision, Seq};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::estimates::{Estimate, EstimateAsk, EstimateAsks, Estimates};
-use tollgate_core::tagged::Tagged;
 
 fn account() -> AccountId {
     AccountId::parse("live/acme/-/customer/calls/open").unwrap()

@@ -9,18 +9,18 @@ use expect_test::expect_file;
 use serde::de::DeserializeOwned;
 use std::fmt::Write;
 use std::sync::Arc;
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::admin::{Change, Item, RestrictedKey, TaggedItem};
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::hex;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::{
     Allowance, CatalogKey, CatalogRecord, LicenseRecord, LicenseStatus, Limit, OnSwitch,
     OnUnavailable, PepperId, RoutesMeta, SecretMac,
 };
-use tollgate_core::hex;
-use tollgate_core::routes::Route;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::terms::{KeyTerms, LicenseTerms, Meter, PlanTerms};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::ledger::admin::{Change, Item, RestrictedKey, TaggedItem};
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::routes::Route;
+use tollgate_core::model::terms::{KeyTerms, LicenseTerms, Meter, PlanTerms};
 use tollgate_wire::codec::{budget, decode, encode};
 
 fn name(text: &str) -> Name {

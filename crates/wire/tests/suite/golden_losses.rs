@@ -1,13 +1,13 @@
 //! The values about lost units whose encoding the golden files freeze.
 
-use tollgate_core::account::AccountId;
-use tollgate_core::admin::Census;
-use tollgate_core::command::Command;
-use tollgate_core::ids::Epoch;
+use tollgate_core::base::ids::Epoch;
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::ledger::admin::Census;
 use tollgate_core::ledger::losses::Lost;
 use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::losses::{LossLine, Losses};
-use tollgate_core::tagged::Tagged;
 
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 fn account() -> AccountId {

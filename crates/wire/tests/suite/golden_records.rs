@@ -13,28 +13,30 @@ use expect_test::expect_file;
 use serde::de::DeserializeOwned;
 use std::fmt::{Debug, Write};
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Environment, Name, Per, Window};
-use tollgate_core::admin::replies::Remembered;
-use tollgate_core::admin::staging::{Part, PartKey};
-use tollgate_core::admin::{AdminReply, Item};
-use tollgate_core::audit::{Action, AuditEntry};
-use tollgate_core::calendar::{Changed, StatedCalendar, Zone};
+use tollgate_core::base::hex;
+use tollgate_core::base::ids::{
+    Boot, Epoch, Incarnation, NodeId, Nonce, Revision, Seq, SessionId, Slot,
+};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::model::{CountedPlan, FormerPlan};
 use tollgate_core::catalog::{
     Allowance, CatalogKey, CatalogMeta, CatalogRecord, Customer, Key, License, LicenseStatus,
     Limit, OnSwitch, OnUnavailable, Overage, Pace, PepperId, Plan, Quota, Secret, SecretMac,
     SwitchedWindow,
 };
-use tollgate_core::hex;
-use tollgate_core::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Revision, Seq, SessionId, Slot};
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::absence::Absence;
 use tollgate_core::ledger::accounts::Row;
+use tollgate_core::ledger::admin::replies::Remembered;
+use tollgate_core::ledger::admin::staging::{Part, PartKey};
+use tollgate_core::ledger::admin::{AdminReply, Item};
 use tollgate_core::ledger::records::{Meta, Record, RecordKey, SuspenseKey, UsageKey};
 use tollgate_core::ledger::sessions::Session;
 use tollgate_core::ledger::slots::{NodeEntry, SlotEntry};
-use tollgate_core::rate::Rate;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::account::{AccountId, Environment, Name, Per, Window};
+use tollgate_core::model::calendar::{Changed, StatedCalendar, Zone};
+use tollgate_core::model::rate::Rate;
+use tollgate_core::protocol::audit::{Action, AuditEntry};
 use tollgate_wire::codec::{DecodeError, budget, decode, encode};
 
 const BUDGET: usize = budget(64 * 1024);
@@ -129,9 +131,9 @@ fn ledger_records() -> Vec<(RecordKey, Record)> {
         (RecordKey::Absence(Boot(301)), Record::Absence(absence)),
         (
             RecordKey::ClusterId,
-            Record::ClusterId(tollgate_core::tagged::Tagged(
+            Record::ClusterId(tollgate_core::base::tagged::Tagged(
                 tollgate_core::ledger::cluster_id::ClusterIdEntry {
-                    id: tollgate_core::cluster_info::ClusterId(7),
+                    id: tollgate_core::protocol::cluster_info::ClusterId(7),
                     incarnation: Incarnation(1),
                     older_than_id: true,
                 },
@@ -331,11 +333,11 @@ fn has_variants<T: DeserializeOwned + Debug>(count: usize) {
 
 /// The records of overage, credits and events.
 fn billing_records() -> Vec<(RecordKey, Record)> {
+    use tollgate_core::base::tagged::Tagged;
     use tollgate_core::catalog::QuotaTerms;
     use tollgate_core::ledger::credits::Credit;
     use tollgate_core::ledger::events::{Event, EventKind};
     use tollgate_core::ledger::tally::Tally;
-    use tollgate_core::tagged::Tagged;
 
     let account = AccountId::parse("live/acme/-/customer/calls/open").unwrap();
     let tally = Tally {
@@ -380,9 +382,9 @@ fn billing_records() -> Vec<(RecordKey, Record)> {
 
 /// The records of a key's activity, and the event that goes with them.
 fn key_activity_records() -> [(RecordKey, Record); 3] {
+    use tollgate_core::base::tagged::Tagged;
     use tollgate_core::ledger::events::{Event, EventKind};
     use tollgate_core::ledger::key_activity::LastSeen;
-    use tollgate_core::tagged::Tagged;
 
     let seen = Tagged(LastSeen { at: time(1) });
     let event = Event {

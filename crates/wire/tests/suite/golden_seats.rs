@@ -5,16 +5,16 @@
     reason = "helpers of tests, which clippy does not see as such"
 )]
 
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::command::Command;
-use tollgate_core::ids::{Incarnation, Revision};
+use tollgate_core::base::ids::{Incarnation, Revision};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::ledger::seats::Seat;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::seats::{
     SEAT_ASKS_MAX, SeatAnswer, SeatAnswers, SeatAsk, SeatAsks, SeatId, SeatIntent, SeatState,
 };
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
 use tollgate_wire::codec::{budget, decode, encode};
 
 pub(crate) fn id() -> Tagged<SeatId> {

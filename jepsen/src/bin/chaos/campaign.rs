@@ -64,7 +64,7 @@ fn nodes(text: &str) -> Result<u64, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let duration = tollgate_core::duration::parse(text).map_err(|error| error.to_string())?;
+    let duration = tollgate_core::base::duration::parse(text).map_err(|error| error.to_string())?;
     if duration > DURATION_MAX {
         return Err("expected at most 12h".to_owned());
     }

@@ -184,7 +184,7 @@ impl Key {
 
     fn of(customer: &str, random: &mut Random) -> Self {
         let (credential, id, sha256) = workload::credential(customer, random);
-        let sha256 = tollgate_core::hex::encode(&sha256);
+        let sha256 = tollgate_core::base::hex::encode(&sha256);
         let entry = json!({ "id": id, "license": customer, "secret_sha256": sha256 });
         Self {
             credential,

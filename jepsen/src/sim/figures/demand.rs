@@ -3,7 +3,7 @@
 use super::Figure;
 use super::world::{Commit, Setup, World};
 use super::zipf::Zipf;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 
 /// Nobody comes near its end.
 const QUOTA: Units = 1_000_000_000;

@@ -9,13 +9,13 @@ use super::super::wire::{Resolved, Wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
-use tollgate_core::account::AccountId;
-use tollgate_core::command::UsageLine;
-use tollgate_core::ids::{Boot, NodeId, SessionId, Units};
-use tollgate_core::lessee::{Cell as _, Fate, Lessee, Output};
-use tollgate_core::message::{LeaseState, Principal, Route, SlotAnswer, SlotOutcome};
-use tollgate_core::reporter::Reporter;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::ids::{Boot, NodeId, SessionId, Units};
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::command::UsageLine;
+use tollgate_core::protocol::message::{LeaseState, Principal, Route, SlotAnswer, SlotOutcome};
+use tollgate_core::quota::lessee::{Cell as _, Fate, Lessee, Output};
+use tollgate_core::quota::reporter::Reporter;
 
 /// How long a check waits for units.
 const DEADLINE_MS: u64 = 2000;

@@ -6,7 +6,7 @@
 use super::traffic::Traffic;
 use super::world::{Commit, Setup, World};
 use super::{Clock, Figure};
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 
 const QUOTA: Units = 1_000_000_000_000;
 

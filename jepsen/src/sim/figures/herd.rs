@@ -4,7 +4,7 @@
 use super::Figure;
 use super::traffic::Traffic;
 use super::world::{Commit, Setup, World};
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 
 const EDGES: usize = 1000;
 /// Customers in all …

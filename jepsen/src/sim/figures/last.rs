@@ -4,7 +4,7 @@
 use super::Figure;
 use super::world::{Commit, Setup, World};
 use super::zipf::Zipf;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 
 /// Edges are connected for so long before anybody asks.
 const BEGIN_MS: u64 = 1000;

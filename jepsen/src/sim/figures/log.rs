@@ -4,7 +4,7 @@
 //! Otherwise it starts a round immediately.
 
 use std::collections::VecDeque;
-use tollgate_core::command::Command;
+use tollgate_core::protocol::command::Command;
 use tollgate_wire::codec;
 
 /// Entries proposed together.

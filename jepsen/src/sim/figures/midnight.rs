@@ -10,11 +10,11 @@ use super::traffic::Traffic;
 use super::world::{Commit, Setup, World};
 use std::rc::Rc;
 use std::sync::Arc;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::ledger::windows::EARLY_MS;
-use tollgate_core::lessee::Fate;
-use tollgate_core::message::Principal;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::protocol::message::Principal;
+use tollgate_core::quota::lessee::Fate;
 
 /// Callers are prepared for within so much of the minute.
 const SPREAD_MS: u64 = EARLY_MS * 3 / 4;

@@ -3,18 +3,18 @@
 use super::super::catalog::name;
 use super::super::wire::{Resolved, Wire};
 use std::sync::Arc;
-use tollgate_core::account::{Environment, Per, Window};
-use tollgate_core::admin::{self, AdminCommand, Change, Item};
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Boot, Incarnation, LeaseNo, NodeId, Nonce, SessionId, Slot, Units};
+use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
-use tollgate_core::command::{
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{self, AdminCommand, Change, Item};
+use tollgate_core::model::account::{Environment, Per, Window};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{
     Assign, Command, Entry, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Reply,
 };
-use tollgate_core::ids::{Boot, Incarnation, LeaseNo, NodeId, Nonce, SessionId, Slot, Units};
-use tollgate_core::issuer::{Issuer, ResolveLease};
-use tollgate_core::ledger::Ledger;
-use tollgate_core::message::{Route, SessionAnswer};
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::protocol::message::{Route, SessionAnswer};
+use tollgate_core::quota::issuer::{Issuer, ResolveLease};
 
 const NODE: NodeId = NodeId(1);
 /// A midnight: 2026-01-01. Ledger time begins with it, or so long before as a day has left.

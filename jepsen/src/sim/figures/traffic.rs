@@ -2,7 +2,7 @@
 
 use super::super::wire::Wire;
 use std::ops::Sub;
-use tollgate_core::message::{SlotAnswer, SlotOutcome};
+use tollgate_core::protocol::message::{SlotAnswer, SlotOutcome};
 
 /// Numbers since the beginning.
 #[derive(Clone, Copy, Debug, Default)]

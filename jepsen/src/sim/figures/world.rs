@@ -10,12 +10,12 @@ use super::server::Server;
 use super::traffic::Traffic;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use tollgate_core::command::{Command, Report};
-use tollgate_core::ids::{Boot, Units};
-use tollgate_core::issuer::Output;
-use tollgate_core::message::Route;
-use tollgate_core::reporter::PATIENCE_MS;
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::{Boot, Units};
+use tollgate_core::base::time::Mono;
+use tollgate_core::protocol::command::{Command, Report};
+use tollgate_core::protocol::message::Route;
+use tollgate_core::quota::issuer::Output;
+use tollgate_core::quota::reporter::PATIENCE_MS;
 
 /// How long a message takes.
 const DELAY_MS: (u64, u64) = (1, 5);

@@ -12,12 +12,12 @@ use super::super::world::{Event, World};
 use super::cell::PlainCell;
 use super::observer::Valid;
 use std::collections::BTreeMap;
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{AskNo, Boot, NodeId, Units};
-use tollgate_core::message::{Principal, Standing};
-use tollgate_core::share::ASK_TTL_MS;
-use tollgate_core::sharer::{AskEnd, Cell as _, Output, Sharer, Want};
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::{AskNo, Boot, NodeId, Units};
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::share::ASK_TTL_MS;
+use tollgate_core::protocol::message::{Principal, Standing};
+use tollgate_core::shares::sharer::{AskEnd, Cell as _, Output, Sharer, Want};
 
 /// An edge counts on what it holds for so long from the sending of a keepalive that was answered.
 const TRUSTS_MS: u64 = 5000;

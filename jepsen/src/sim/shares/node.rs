@@ -5,12 +5,12 @@ use super::super::network::Actor;
 use super::super::situations::Situation;
 use super::super::wire::{Asker, Wire};
 use super::super::world::{Event, World};
-use tollgate_core::account::AccountId;
-use tollgate_core::command::Command;
-use tollgate_core::divider::{Divider, View};
-use tollgate_core::ids::Boot;
-use tollgate_core::message::{Shares, SharesOutcome};
-use tollgate_core::time::{Mono, Received};
+use tollgate_core::base::ids::Boot;
+use tollgate_core::base::time::{Mono, Received};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::command::Command;
+use tollgate_core::protocol::message::{Shares, SharesOutcome};
+use tollgate_core::shares::divider::{Divider, View};
 
 impl World {
     /// A boot begins with nothing; in runs without rates it divides nothing. Refunds need a divider

@@ -5,9 +5,9 @@ use super::super::catalog;
 use super::super::world::World;
 use super::observer::{Limits, MS, Observer, Valid};
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::account::Name;
-use tollgate_core::command::{Command, Entry};
-use tollgate_core::ids::{AskNo, Boot, Units};
+use tollgate_core::base::ids::{AskNo, Boot, Units};
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::command::{Command, Entry};
 
 /// What broke: the customer, the check, its words.
 pub(in super::super) type Broken = (usize, &'static str, String);

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tollgate::admin_client::AdminClient;
 use tollgate::args::Admin;
-use tollgate_core::account::Name;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::Name;
 use tollgate_edge::internals::Journal;
 
 const HOUR: u64 = 3600;

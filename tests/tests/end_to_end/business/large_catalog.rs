@@ -7,10 +7,10 @@ use std::fmt::Write;
 use std::fs;
 use std::thread;
 use std::time::Duration;
-use tollgate_core::account::Environment;
-use tollgate_core::credential::{self, Composed, RANDOM_BYTES};
-use tollgate_core::hex;
-use tollgate_core::ids::Slot;
+use tollgate_core::base::hex;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential::{self, Composed, RANDOM_BYTES};
 
 /// Their metadata makes the file and its export large, which costs less time than more records would.
 const CUSTOMERS: usize = 1500;

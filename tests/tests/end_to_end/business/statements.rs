@@ -5,7 +5,7 @@ use crate::process::{Exit, Said, until};
 use crate::{ask, credential_under, usage};
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 const DAY_S: u64 = 24 * 3600;
 

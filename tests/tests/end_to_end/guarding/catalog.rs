@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 const PLANS: &str = r#"
 [[meter]]

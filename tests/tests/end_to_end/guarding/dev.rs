@@ -279,7 +279,7 @@ fn it_raises_the_cluster_version_of_an_older_builds_data() {
     let status = run(dir.path(), &["status"], &[]).out();
     let line = format!(
         "\ncluster version {}\n",
-        tollgate_core::version::CLUSTER_VERSION
+        tollgate_core::protocol::version::CLUSTER_VERSION
     );
     assert!(status.contains(&line), "{status}");
     let audit = run(dir.path(), &["audit", "list"], &[]).out();

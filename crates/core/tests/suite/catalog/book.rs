@@ -1,15 +1,15 @@
 //! A test fixture that wraps a ledger, and helpers that build admin commands.
 
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Environment, Name, Per};
-use tollgate_core::admin::{AdminCommand, AdminReply, Change, Item};
-use tollgate_core::audit;
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Incarnation, Revision};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::{Allowance, LicenseStatus, Limit, OnUnavailable, PepperId, SecretMac};
-use tollgate_core::command::{Command, Entry, Reply};
-use tollgate_core::ids::{Incarnation, Revision};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
+use tollgate_core::model::account::{AccountId, Environment, Name, Per};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::audit;
+use tollgate_core::protocol::command::{Command, Entry, Reply};
 
 pub(crate) fn name(text: &str) -> Name {
     Name::new(text).unwrap()

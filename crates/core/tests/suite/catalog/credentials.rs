@@ -2,16 +2,16 @@
 //! `testdata/catalog/credentials.txt`.
 
 use super::book::{Book, account, audit_of, mac, name};
-use tollgate_core::account::Environment;
-use tollgate_core::admin::{AdminReply, Change};
+use tollgate_core::base::ids::Slot;
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::catalog::{Catalog, Key, Refusal};
-use tollgate_core::command::UsageLine;
-use tollgate_core::credential::slot_of_key;
-use tollgate_core::file::CatalogFile;
-use tollgate_core::identity::IdentityDigest;
-use tollgate_core::ids::Slot;
+use tollgate_core::ledger::admin::{AdminReply, Change};
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential::slot_of_key;
+use tollgate_core::model::identity::IdentityDigest;
+use tollgate_core::model::terms::KeyTerms;
+use tollgate_core::protocol::command::UsageLine;
 use tollgate_core::protocol::credentials::{ImportedKey, KeyChange};
-use tollgate_core::terms::KeyTerms;
 
 const CATALOG: &str = r#"
     customer = [{ id = "acme" }, { id = "globex" }]

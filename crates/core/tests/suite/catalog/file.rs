@@ -3,11 +3,11 @@
 
 use crate::catalog::book::{Book, account, name};
 use std::fmt::Write;
-use tollgate_core::admin::{AdminReply, Change, Trial};
-use tollgate_core::audit::AuditEntry;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::catalog::{PepperId, SecretMac};
-use tollgate_core::file::CatalogFile;
-use tollgate_core::ids::Slot;
+use tollgate_core::ledger::admin::{AdminReply, Change, Trial};
+use tollgate_core::protocol::audit::AuditEntry;
 
 fn mac(sha256: &[u8; 32]) -> SecretMac {
     SecretMac {
@@ -85,9 +85,9 @@ fn scripts() {
             "slot" => {
                 let customer = &case.args["customer"][0];
                 let slot = Slot::of(customer);
-                let random = [0; tollgate_core::credential::RANDOM_BYTES];
-                let environment = tollgate_core::account::Environment::Live;
-                let key = tollgate_core::credential::compose(environment, slot, &random).key;
+                let random = [0; tollgate_core::model::credential::RANDOM_BYTES];
+                let environment = tollgate_core::model::account::Environment::Live;
+                let key = tollgate_core::model::credential::compose(environment, slot, &random).key;
                 format!("{customer} is in slot {slot}: {}\n", &key.as_str()[..2])
             }
             "limit" => lines(case.input.lines().map(|line| {

@@ -1,14 +1,14 @@
 //! Tests the last use of keys, and the event for a key that is used from many networks.
 
 use super::book::{Book, acme, key, name};
-use tollgate_core::account::Environment;
-use tollgate_core::admin::Change;
-use tollgate_core::command::{Command, ManyNetworks, OpenSession, Report, UsageLine};
-use tollgate_core::ids::{Incarnation, Nonce};
+use tollgate_core::base::ids::{Incarnation, Nonce};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::Change;
 use tollgate_core::ledger::records::{RecordKey, USAGE_KEYS_PER_HOUR_MAX};
-use tollgate_core::tagged::Tagged;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::account::Environment;
+use tollgate_core::protocol::command::{Command, ManyNetworks, OpenSession, Report, UsageLine};
 
 const HOUR_MS: u64 = 3_600_000;
 

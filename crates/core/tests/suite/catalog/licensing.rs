@@ -2,15 +2,15 @@
 
 use super::book::{Book, account, limit, mac, name, plan, status};
 use std::fmt::Write;
-use tollgate_core::account::{Environment, Per};
-use tollgate_core::admin::{AdminCommand, AdminReply, Change, Item, RestrictedKey};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::catalog::{Allowance, LicenseStatus, Pace, Refusal};
-use tollgate_core::command::{Command, UsageLine};
-use tollgate_core::file::CatalogFile;
-use tollgate_core::share::Bound;
-use tollgate_core::tagged::Tagged;
-use tollgate_core::terms::{Ending, KeyTerms};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item, RestrictedKey};
+use tollgate_core::model::account::{Environment, Per};
+use tollgate_core::model::share::Bound;
+use tollgate_core::model::terms::{Ending, KeyTerms};
+use tollgate_core::protocol::command::{Command, UsageLine};
 
 const CALLS: &str = "live/acme/-/customer/calls/open";
 const PLAN: &str = r#"

@@ -20,18 +20,20 @@ use book::{
 };
 use staging::{large_file, stage};
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Environment, Name, Per};
-use tollgate_core::admin::{self, AdminCommand, AdminReply, Census, Change, Item};
-use tollgate_core::audit;
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Revision};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::{
     Allowance, LicenseStatus, Limit, Pace, PepperId, Refusal, SecretCheck, SecretMac,
 };
-use tollgate_core::command::{Assign, Command, Entry, OpenNode, Position, PositionLine, Reply};
-use tollgate_core::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Revision};
-use tollgate_core::message::PrincipalLimit;
-use tollgate_core::rate::Rate;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::ledger::admin::{self, AdminCommand, AdminReply, Census, Change, Item};
+use tollgate_core::model::account::{AccountId, Environment, Name, Per};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::rate::Rate;
+use tollgate_core::protocol::audit;
+use tollgate_core::protocol::command::{
+    Assign, Command, Entry, OpenNode, Position, PositionLine, Reply,
+};
+use tollgate_core::protocol::message::PrincipalLimit;
 
 #[test]
 fn the_largest_active_license_counts_for_the_customer() {

@@ -3,11 +3,11 @@
 use super::book::{Book, audit_of, name};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use tollgate_core::account::Environment;
-use tollgate_core::admin::{AdminReply, Change};
-use tollgate_core::command::{Command, Reply};
+use tollgate_core::base::tagged::Tagged;
+use tollgate_core::ledger::admin::{AdminReply, Change};
+use tollgate_core::model::account::Environment;
+use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::seats::{SeatAsk, SeatAsks, SeatId, SeatIntent, SeatState};
-use tollgate_core::tagged::Tagged;
 
 fn set_plan(book: &mut Book, fields: &str) {
     let text = format!(

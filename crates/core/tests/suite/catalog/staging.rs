@@ -2,9 +2,9 @@
 //! atomically.
 
 use crate::catalog::book::{Book, audit_of, command, customer, license, limit, name, plan};
-use tollgate_core::account::Per;
-use tollgate_core::admin::{self, AdminCommand, AdminReply, Change, Item};
-use tollgate_core::command::Command;
+use tollgate_core::ledger::admin::{self, AdminCommand, AdminReply, Change, Item};
+use tollgate_core::model::account::Per;
+use tollgate_core::protocol::command::Command;
 
 pub(crate) fn stage(upload: &str, part: u32, items: Vec<Item>) -> Change {
     Change::Stage {

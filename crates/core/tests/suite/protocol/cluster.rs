@@ -6,18 +6,22 @@
 
 use crate::protocol::lessee_script::PlainCell;
 use crate::protocol::world::{World, account, catalog, name, slot};
-use tollgate_core::command::{
+use tollgate_core::base::ids::{
+    Boot, Incarnation, LeaseNo, NodeId, Nonce, Revision, SessionId, Units,
+};
+use tollgate_core::base::time::Mono;
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::accounts::Row;
+use tollgate_core::protocol::command::{
     Assign, Command, OpenNode, OpenSession, OpenSessionReply, Position, PositionReply, Reply,
     Report,
 };
-use tollgate_core::ids::{Boot, Incarnation, LeaseNo, NodeId, Nonce, Revision, SessionId, Units};
-use tollgate_core::issuer::{self, Issuer, ResolveLease};
-use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::accounts::Row;
-use tollgate_core::lessee::{self, Cell, Fate, Lessee};
-use tollgate_core::message::{Held, Lease, LeaseAnswer, Recall, SessionAnswer, SlotAnswer};
-use tollgate_core::reporter::{JournalRecord, Reporter};
-use tollgate_core::time::Mono;
+use tollgate_core::protocol::message::{
+    Held, Lease, LeaseAnswer, Recall, SessionAnswer, SlotAnswer,
+};
+use tollgate_core::quota::issuer::{self, Issuer, ResolveLease};
+use tollgate_core::quota::lessee::{self, Cell, Fate, Lessee};
+use tollgate_core::quota::reporter::{JournalRecord, Reporter};
 
 /// A message on its way. Edges are meant by their boot: one that died gets nothing.
 #[derive(Clone, Debug)]
@@ -656,7 +660,7 @@ fn open(
     identity: &str,
     session: Option<SessionId>,
     nonce: u64,
-) -> (SessionId, Boot, tollgate_core::ids::Seq) {
+) -> (SessionId, Boot, tollgate_core::base::ids::Seq) {
     let (nonce, incarnation) = (Nonce(nonce), Incarnation(1));
     let open = OpenSession {
         session,
@@ -677,7 +681,7 @@ fn open(
 /// Units that a journal holds for its session: all its reports, and the checkpoint after the last
 /// of them.
 fn recorded(records: &[JournalRecord]) -> Units {
-    let units = |spent: &[tollgate_core::command::SpentLine]| -> Units {
+    let units = |spent: &[tollgate_core::protocol::command::SpentLine]| -> Units {
         spent.iter().map(|line| line.leased + line.unleased).sum()
     };
     let mut sum = 0;

@@ -3,7 +3,7 @@
 
 use crate::protocol::cluster::Cluster;
 use proptest::prelude::*;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
 
 /// One thing that happens. Nodes and edges are numbered 0 and 1.
 #[derive(Clone, Debug)]

@@ -4,16 +4,18 @@ use crate::protocol::orders::opened;
 use crate::protocol::world::{account, apply, catalog, name, slot};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use tollgate_core::account::{AccountId, Per};
-use tollgate_core::admin::Item;
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce};
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
-use tollgate_core::command::{Command, Entry, OpenSession, OpenSessionReply, Position, Reply};
-use tollgate_core::ids::{Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce};
-use tollgate_core::issuer::{Issuer, Output};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::message::{Lease, LeaseLine, SlotLease, SlotOutcome};
-use tollgate_core::time::Mono;
+use tollgate_core::ledger::admin::Item;
+use tollgate_core::model::account::{AccountId, Per};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{
+    Command, Entry, OpenSession, OpenSessionReply, Position, Reply,
+};
+use tollgate_core::protocol::message::{Lease, LeaseLine, SlotLease, SlotOutcome};
+use tollgate_core::quota::issuer::{Issuer, Output};
 
 /// Bytes that an entry of the log has for one command.
 const COMMAND_BYTES: usize = 60 * 1024;
@@ -283,10 +285,10 @@ fn accounts_that_nobody_uses_do_not_hold_up_the_return_of_a_pool() {
 
 /// The edges that are asked for units of a quota with this window, when all of them are stranded.
 /// Edge 3 speaks protocol 1.
-fn recalled_from(window: tollgate_core::account::Window) -> BTreeSet<u64> {
-    use tollgate_core::admin::Change;
+fn recalled_from(window: tollgate_core::model::account::Window) -> BTreeSet<u64> {
     use tollgate_core::catalog::{Overage, Quota};
-    use tollgate_core::command::{Assign, PositionLine};
+    use tollgate_core::ledger::admin::Change;
+    use tollgate_core::protocol::command::{Assign, PositionLine};
     let (mut ledger, _) = licensed(1);
     let Command::Admin(mut raise) = apply(Vec::new()) else {
         unreachable!()
@@ -304,8 +306,8 @@ fn recalled_from(window: tollgate_core::account::Window) -> BTreeSet<u64> {
         }),
         on_unavailable: OnUnavailable::Deny,
     }];
-    let time = tollgate_core::time::LedgerTime(1_800_000_000_000);
-    let window = tollgate_core::calendar::Calendar::default().window(window, time);
+    let time = tollgate_core::base::time::LedgerTime(1_800_000_000_000);
+    let window = tollgate_core::model::calendar::Calendar::default().window(window, time);
     let account = account("scarce").in_window(window.unwrap());
     let commands = vec![
         Command::Admin(raise),
@@ -344,7 +346,7 @@ fn recalled_from(window: tollgate_core::account::Window) -> BTreeSet<u64> {
 
 #[test]
 fn an_old_edge_gets_no_recall_that_it_cannot_decode() {
-    use tollgate_core::account::Window;
+    use tollgate_core::model::account::Window;
     assert_eq!(recalled_from(Window::Month), [3, 4].into());
     assert_eq!(recalled_from(Window::Year), [4].into());
 }

@@ -3,19 +3,19 @@
 use crate::protocol::issuer_bounds::{lease, line, positions};
 use crate::protocol::orders::opened;
 use crate::protocol::world::{apply, name};
-use tollgate_core::account::Window;
-use tollgate_core::account::{AccountId, Environment, Per};
-use tollgate_core::admin::{ITEMS_MAX, Item};
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Boot, NodeId, Nonce};
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::{
     Allowance, Limit, OnUnavailable, Overage, PepperId, Quota, SecretMac,
 };
-use tollgate_core::command::{Assign, Command, Entry, OpenNode};
-use tollgate_core::ids::{Boot, NodeId, Nonce};
-use tollgate_core::issuer::Issuer;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::message::{LeaseState, SlotOutcome};
-use tollgate_core::time::Mono;
+use tollgate_core::ledger::admin::{ITEMS_MAX, Item};
+use tollgate_core::model::account::Window;
+use tollgate_core::model::account::{AccountId, Environment, Per};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{Assign, Command, Entry, OpenNode};
+use tollgate_core::protocol::message::{LeaseState, SlotOutcome};
+use tollgate_core::quota::issuer::Issuer;
 
 const LICENSES: usize = 100;
 

@@ -4,16 +4,16 @@
 use crate::protocol::issuer_bounds::{lease, line};
 use crate::protocol::orders::opened;
 use crate::protocol::world::{apply, name};
-use tollgate_core::account::{AccountId, Per, Window};
-use tollgate_core::admin::Item;
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Boot, NodeId, Nonce, Seq, SessionId, Slot};
+use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
-use tollgate_core::command::{Assign, CloseSession, Command, Entry, OpenNode};
-use tollgate_core::ids::{Boot, NodeId, Nonce, Seq, SessionId, Slot};
-use tollgate_core::issuer::Issuer;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::Item;
 use tollgate_core::ledger::windows::LATE_MS;
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::model::account::{AccountId, Per, Window};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{Assign, CloseSession, Command, Entry, OpenNode};
+use tollgate_core::quota::issuer::Issuer;
 
 /// In this order by name, and in the other by slot.
 const CUSTOMERS: [&str; 2] = ["acme", "umbrella"];

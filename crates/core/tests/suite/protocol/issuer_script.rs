@@ -7,14 +7,14 @@
 use crate::protocol::words::Words;
 use crate::protocol::world::{World, account, position_text, slot};
 use std::collections::BTreeMap;
-use tollgate_core::command::{Command, Position, PositionReply, Reply};
-use tollgate_core::ids::{Boot, Epoch, LeaseNo, NodeId, Units};
-use tollgate_core::issuer::{Issuer, Output, ResolveLease};
+use tollgate_core::base::ids::{Boot, Epoch, LeaseNo, NodeId, Units};
+use tollgate_core::base::time::Mono;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::message::{
+use tollgate_core::protocol::command::{Command, Position, PositionReply, Reply};
+use tollgate_core::protocol::message::{
     AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, SlotAnswer, SlotLease, SlotOutcome,
 };
-use tollgate_core::time::Mono;
+use tollgate_core::quota::issuer::{Issuer, Output, ResolveLease};
 
 struct Node {
     issuer: Issuer,
@@ -265,7 +265,7 @@ impl IssuerScript {
     }
 
     fn propose(&mut self, by: u64, position: Position) {
-        let line = |line: &tollgate_core::command::PositionLine| {
+        let line = |line: &tollgate_core::protocol::command::PositionLine| {
             let name = limit_name(line.account.as_str());
             format!(
                 "{name} acquired {}, returned {}",

@@ -3,14 +3,14 @@
 
 use crate::protocol::lessee_script::PlainCell;
 use std::collections::BTreeMap;
-use tollgate_core::account::AccountId;
-use tollgate_core::command::LINES_MAX;
-use tollgate_core::ids::{Boot, Epoch, LeaseNo, NodeId, Revision, Slot, Units};
-use tollgate_core::lessee::{Cell, Fate, LEASE_BYTES_MAX, LEASE_LINES_MAX, Lessee, Output};
-use tollgate_core::message::{
+use tollgate_core::base::ids::{Boot, Epoch, LeaseNo, NodeId, Revision, Slot, Units};
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::command::LINES_MAX;
+use tollgate_core::protocol::message::{
     AnswerLine, Lease, LeaseAnswer, LeaseState, Route, SlotAnswer, SlotOutcome,
 };
-use tollgate_core::time::Mono;
+use tollgate_core::quota::lessee::{Cell, Fate, LEASE_BYTES_MAX, LEASE_LINES_MAX, Lessee, Output};
 
 const EDGE: Boot = Boot(9);
 const ACCOUNTS: usize = 20_000;
@@ -90,7 +90,7 @@ fn leases(lessee: &mut Lessee<PlainCell>, now: Mono) -> Vec<Lease> {
 
 /// Its bytes with every number at its widest: nine bytes each, three for a length or a slot.
 fn widest_bytes(lease: &Lease) -> usize {
-    let part = |part: &tollgate_core::message::SlotLease| {
+    let part = |part: &tollgate_core::protocol::message::SlotLease| {
         let lines = part
             .lines
             .iter()

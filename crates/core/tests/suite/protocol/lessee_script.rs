@@ -8,12 +8,12 @@ use crate::protocol::words::Words;
 use crate::protocol::world::{account, slot};
 use std::cell::Cell as Number;
 use std::rc::Rc;
-use tollgate_core::ids::{Boot, Epoch, Incarnation, LeaseNo, NodeId, Revision, Units};
-use tollgate_core::lessee::{Cell, Lessee, Output, Refusal};
-use tollgate_core::message::{
+use tollgate_core::base::ids::{Boot, Epoch, Incarnation, LeaseNo, NodeId, Revision, Units};
+use tollgate_core::base::time::Mono;
+use tollgate_core::protocol::message::{
     AnswerLine, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, Route, SlotAnswer, SlotOutcome,
 };
-use tollgate_core::time::Mono;
+use tollgate_core::quota::lessee::{Cell, Lessee, Output, Refusal};
 
 /// A cell in plain numbers; clones are the same cell.
 #[derive(Clone, Default)]

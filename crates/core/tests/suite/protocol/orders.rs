@@ -3,18 +3,18 @@
 
 use crate::protocol::lessee_script::PlainCell;
 use crate::protocol::world::{World, account, catalog, name, slot};
-use tollgate_core::command::{
+use tollgate_core::base::ids::{Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Revision, Units};
+use tollgate_core::base::time::Mono;
+use tollgate_core::ledger::Ledger;
+use tollgate_core::protocol::command::{
     Assign, Command, OpenNode, OpenSession, Position, PositionLine, Reply,
 };
-use tollgate_core::ids::{Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Revision, Units};
-use tollgate_core::issuer::{Issuer, Output};
-use tollgate_core::ledger::Ledger;
-use tollgate_core::lessee::{Cell, Lessee};
-use tollgate_core::message::{
+use tollgate_core::protocol::message::{
     AnswerLine, Lease, LeaseAnswer, LeaseLine, LeaseState, Route, SlotAnswer, SlotLease,
     SlotOutcome,
 };
-use tollgate_core::time::Mono;
+use tollgate_core::quota::issuer::{Issuer, Output};
+use tollgate_core::quota::lessee::{Cell, Lessee};
 
 const NOW: Mono = Mono(1000);
 

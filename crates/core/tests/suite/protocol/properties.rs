@@ -2,11 +2,11 @@
 
 use crate::protocol::world::{World, account, catalog, report, slot};
 use proptest::prelude::*;
-use tollgate_core::command::{
+use tollgate_core::base::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Units};
+use tollgate_core::ledger::Ledger;
+use tollgate_core::protocol::command::{
     Assign, Command, OpenNode, OpenSession, Position, PositionLine, SpentLine,
 };
-use tollgate_core::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Units};
-use tollgate_core::ledger::Ledger;
 
 const LIMIT: Units = 1000;
 

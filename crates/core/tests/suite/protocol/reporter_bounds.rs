@@ -2,13 +2,13 @@
 //! them promptly and in turn.
 
 use std::collections::{BTreeMap, VecDeque};
-use tollgate_core::account::{AccountId, Environment, Name};
-use tollgate_core::command::{LINES_MAX, Report, ReportReply, UsageLine};
-use tollgate_core::ids::{Boot, Seq, SessionId, Units};
+use tollgate_core::base::ids::{Boot, Seq, SessionId, Units};
+use tollgate_core::base::time::Mono;
 use tollgate_core::ledger::sessions::UNACKNOWLEDGED_MAX;
-use tollgate_core::message::SessionAnswer;
-use tollgate_core::reporter::{JournalRecord, REPORT_BYTES_MAX, Reporter};
-use tollgate_core::time::Mono;
+use tollgate_core::model::account::{AccountId, Environment, Name};
+use tollgate_core::protocol::command::{LINES_MAX, Report, ReportReply, UsageLine};
+use tollgate_core::protocol::message::SessionAnswer;
+use tollgate_core::quota::reporter::{JournalRecord, REPORT_BYTES_MAX, Reporter};
 
 const ACTIVE: u64 = 5000;
 const SPACING_MS: u64 = 1000;

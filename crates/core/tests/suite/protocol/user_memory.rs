@@ -4,18 +4,20 @@
 use crate::protocol::issuer_bounds::{lease, line, positions};
 use crate::protocol::orders::opened;
 use crate::protocol::world::{apply, name, report};
-use tollgate_core::account::{AccountId, Per};
-use tollgate_core::admin::Item;
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Boot, LeaseNo, NodeId, Units};
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
-use tollgate_core::command::{Command, Entry, LINES_MAX, Position, PositionLine, SpentLine};
-use tollgate_core::ids::{Boot, LeaseNo, NodeId, Units};
-use tollgate_core::issuer::Issuer;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::Item;
 use tollgate_core::ledger::crowd::USER_ACCOUNTS_MAX;
 use tollgate_core::ledger::sessions::SUSPENSE_ROWS_MAX;
-use tollgate_core::message::Lease;
-use tollgate_core::time::Mono;
+use tollgate_core::model::account::{AccountId, Per};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{
+    Command, Entry, LINES_MAX, Position, PositionLine, SpentLine,
+};
+use tollgate_core::protocol::message::Lease;
+use tollgate_core::quota::issuer::Issuer;
 
 /// A row of the ledger, with its name and its places in the indexes.
 const LEDGER_BYTES_MAX: usize = 512;

@@ -5,8 +5,8 @@ use crate::shares::clock::{MS, SECOND, Time};
 use crate::shares::figures::{passed, world};
 use crate::shares::trouble::Broken;
 use crate::shares::world::World;
-use tollgate_core::command::{Attendance, Command};
 use tollgate_core::ledger::absence::Absence;
+use tollgate_core::protocol::command::{Attendance, Command};
 
 const LONG: Time = 600 * SECOND;
 

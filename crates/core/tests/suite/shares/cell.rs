@@ -4,11 +4,11 @@
 
 use std::cell::{Cell as Value, RefCell};
 use std::rc::Rc;
-use tollgate_core::ids::Units;
-use tollgate_core::rate::Bucket;
-use tollgate_core::share::Share;
-use tollgate_core::sharer::{Cell, Deadline};
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::rate::Bucket;
+use tollgate_core::model::share::Share;
+use tollgate_core::shares::sharer::{Cell, Deadline};
 
 /// A deadline that the cells of a slot share.
 #[derive(Clone)]

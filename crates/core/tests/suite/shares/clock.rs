@@ -1,7 +1,7 @@
 //! The model's seeded random number generator, and clocks that drift relative to each other.
 
 pub(crate) use crate::shares::observer::{DRIFT_MAX, MS, SECOND, Time};
-use tollgate_core::time::Mono;
+use tollgate_core::base::time::Mono;
 
 /// Numbers from a seed (splitmix64).
 #[derive(Clone)]

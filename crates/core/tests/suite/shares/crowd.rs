@@ -1,13 +1,13 @@
 //! Tests an issuer that sees more IP addresses than it can track individually.
 
 use crate::shares::issuer::{ACME, Issuer, LONG_MS, account};
-use tollgate_core::command::LINES_MAX;
-use tollgate_core::divider::{CALLERS_MAX, CUSTOMER_CALLERS_MAX};
-use tollgate_core::ids::{AskNo, Slot};
-use tollgate_core::message::{Ask, Demand, SharesOutcome, SlotDemand};
-use tollgate_core::rate::Rate;
-use tollgate_core::share::Bound;
-use tollgate_core::time::Received;
+use tollgate_core::base::ids::{AskNo, Slot};
+use tollgate_core::base::time::Received;
+use tollgate_core::model::rate::Rate;
+use tollgate_core::model::share::Bound;
+use tollgate_core::protocol::command::LINES_MAX;
+use tollgate_core::protocol::message::{Ask, Demand, SharesOutcome, SlotDemand};
+use tollgate_core::shares::divider::{CALLERS_MAX, CUSTOMER_CALLERS_MAX};
 
 const BURST: u64 = 5;
 

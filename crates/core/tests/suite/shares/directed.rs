@@ -8,11 +8,11 @@ use crate::shares::edge::Down;
 use crate::shares::observer::Limits;
 use crate::shares::trouble::Broken;
 use crate::shares::world::{Event, Fates, RATE, Setup, World, slot};
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::ContactNo;
-use tollgate_core::message::{AskAnswer, ShareLines, Shares, SharesOutcome, SlotShares};
-use tollgate_core::share::ASK_TTL_MS;
-use tollgate_core::sharer::{AskEnd, Cell as _, Output, Refused, Want};
+use tollgate_core::base::ids::ContactNo;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::share::ASK_TTL_MS;
+use tollgate_core::protocol::message::{AskAnswer, ShareLines, Shares, SharesOutcome, SlotShares};
+use tollgate_core::shares::sharer::{AskEnd, Cell as _, Output, Refused, Want};
 
 /// Two nodes, of which the first issues, and edges that want so many units a second of 100.
 fn world(seed: u64, wants: &[u64]) -> World {

@@ -5,11 +5,11 @@ use crate::shares::clock::{Chance, Clock, MS, SECOND, Time};
 use crate::shares::node::Up;
 use crate::shares::world::{Event, PERMITS, RATE, World, slot};
 use std::collections::BTreeMap;
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::command::{Command, OpenSession, OpenSessionReply, Reply};
-use tollgate_core::ids::{AskNo, Boot, Incarnation, NodeId, Nonce, SessionId};
-use tollgate_core::message::{Route, Shares, Standing};
-use tollgate_core::sharer::{AskEnd, Output, Sharer, Want};
+use tollgate_core::base::ids::{AskNo, Boot, Incarnation, NodeId, Nonce, SessionId};
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::command::{Command, OpenSession, OpenSessionReply, Reply};
+use tollgate_core::protocol::message::{Route, Shares, Standing};
+use tollgate_core::shares::sharer::{AskEnd, Output, Sharer, Want};
 
 /// Between two keepalives, measurements and looks at the time.
 const KEEPALIVE: Time = SECOND;

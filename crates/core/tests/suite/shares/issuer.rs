@@ -1,15 +1,15 @@
 //! A fixture for tests with many accounts: the divider of one slot, always confirmed and without a
 //! network.
 
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::command::{
+use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Nonce, Slot};
+use tollgate_core::base::time::{LedgerTime, Mono, Sent};
+use tollgate_core::ledger::Ledger;
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::share::Bound;
+use tollgate_core::protocol::command::{
     Assign, Command, Entry, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Reply,
 };
-use tollgate_core::divider::{Divider, View};
-use tollgate_core::ids::{Boot, Incarnation, NodeId, Nonce, Slot};
-use tollgate_core::ledger::Ledger;
-use tollgate_core::share::Bound;
-use tollgate_core::time::{LedgerTime, Mono, Sent};
+use tollgate_core::shares::divider::{Divider, View};
 
 /// A customer of the slot.
 pub(crate) const ACME: &str = "acme";

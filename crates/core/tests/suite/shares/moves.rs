@@ -5,12 +5,12 @@ use crate::shares::cell::PlainCell;
 use crate::shares::clock::SECOND;
 use crate::shares::figures::world;
 use crate::shares::world::{RATE, World, slot};
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{ContactNo, Epoch};
-use tollgate_core::message::{Route, Standing};
-use tollgate_core::share::CONTACT_TTL_MS;
-use tollgate_core::sharer::{AskEnd, Output};
-use tollgate_core::time::Mono;
+use tollgate_core::base::ids::{ContactNo, Epoch};
+use tollgate_core::base::time::Mono;
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::share::CONTACT_TTL_MS;
+use tollgate_core::protocol::message::{Route, Standing};
+use tollgate_core::shares::sharer::{AskEnd, Output};
 
 /// The only edge holds a share, has asked for more, and hears that the slot is the second node's.
 /// Answers its time.

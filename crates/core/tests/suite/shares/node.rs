@@ -5,16 +5,16 @@ use crate::shares::clock::{Chance, Clock, MS, Time};
 use crate::shares::edge::Down;
 use crate::shares::world::{Event, PERMITS, RATE, World, slot};
 use std::collections::VecDeque;
-use tollgate_core::account::AccountId;
-use tollgate_core::command::{Command, OpenNode, OpenNodeReply, Reply};
-use tollgate_core::divider::{Divider, View};
-use tollgate_core::ids::{Boot, NodeId, Nonce};
+use tollgate_core::base::ids::{Boot, NodeId, Nonce};
+use tollgate_core::base::time::{Mono, Received, Sent};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::message::{Demand, SharesOutcome};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::rate::Rate;
+use tollgate_core::model::share::Bound;
 use tollgate_core::planted;
-use tollgate_core::rate::Rate;
-use tollgate_core::share::Bound;
-use tollgate_core::time::{Mono, Received, Sent};
+use tollgate_core::protocol::command::{Command, OpenNode, OpenNodeReply, Reply};
+use tollgate_core::protocol::message::{Demand, SharesOutcome};
+use tollgate_core::shares::divider::{Divider, View};
 
 /// Between two questions for a confirmation.
 const CONFIRM: Time = 250 * MS;

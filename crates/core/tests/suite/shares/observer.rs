@@ -6,7 +6,7 @@
 //! model's world.
 
 use std::collections::BTreeMap;
-use tollgate_core::ids::{AskNo, Boot, Units};
+use tollgate_core::base::ids::{AskNo, Boot, Units};
 
 /// True time, in microseconds.
 pub(crate) type Time = u64;

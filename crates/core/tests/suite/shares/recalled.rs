@@ -5,7 +5,7 @@ use crate::shares::edge::EdgeWake;
 use crate::shares::figures::{passed, world};
 use crate::shares::observer::Limits;
 use crate::shares::world::{Event, RATE, World};
-use tollgate_core::account::AccountId;
+use tollgate_core::model::account::AccountId;
 
 /// How many edges have a share.
 fn holders(world: &World) -> usize {

@@ -3,17 +3,17 @@
 
 use super::cell::PlainCell;
 use std::sync::Arc;
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::admin::{AdminCommand, Change};
-use tollgate_core::command::{
+use tollgate_core::base::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId};
+use tollgate_core::base::time::{LedgerTime, Mono, Received, Sent};
+use tollgate_core::catalog::file::CatalogFile;
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, Change};
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::command::{
     Assign, CloseSession, Command, Entry, OpenNode, OpenSession, OpenSessionReply, Reply,
 };
-use tollgate_core::divider::{Divider, View};
-use tollgate_core::file::CatalogFile;
-use tollgate_core::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId};
-use tollgate_core::ledger::Ledger;
-use tollgate_core::sharer::{AskEnd, Output, Sharer, Want};
-use tollgate_core::time::{LedgerTime, Mono, Received, Sent};
+use tollgate_core::shares::divider::{Divider, View};
+use tollgate_core::shares::sharer::{AskEnd, Output, Sharer, Want};
 
 const NODE: NodeId = NodeId(1);
 

@@ -5,13 +5,13 @@ use crate::shares::cell::PlainCell;
 use crate::shares::clock::Chance;
 use crate::shares::issuer::{ACME, Issuer, account};
 use std::collections::BTreeMap;
-use tollgate_core::account::AccountId;
-use tollgate_core::ids::{AskNo, Boot, Slot};
-use tollgate_core::message::Route;
-use tollgate_core::rate::{Bucket, Rate};
-use tollgate_core::share::{ASK_TTL_MS, Bound, DIVIDE_MS};
-use tollgate_core::sharer::{AskEnd, Output, Sharer, Want};
-use tollgate_core::time::{Mono, Received};
+use tollgate_core::base::ids::{AskNo, Boot, Slot};
+use tollgate_core::base::time::{Mono, Received};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::rate::{Bucket, Rate};
+use tollgate_core::model::share::{ASK_TTL_MS, Bound, DIVIDE_MS};
+use tollgate_core::protocol::message::Route;
+use tollgate_core::shares::sharer::{AskEnd, Output, Sharer, Want};
 
 /// What falls into one step leaves in one message, and a round trip takes one: no pair comes above
 /// some 200 a second here.

@@ -10,14 +10,14 @@ use crate::shares::edge::{Down, Edge, EdgeWake};
 use crate::shares::node::{Node, NodeWake, Up};
 use crate::shares::observer::{Limits, Observer, Valid};
 use std::collections::BTreeMap;
-use tollgate_core::account::Name;
-use tollgate_core::admin::{AdminCommand, Change, Item};
-use tollgate_core::calendar::StatedCalendar;
+use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Slot};
+use tollgate_core::base::time::{LedgerTime, Sent};
 use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
-use tollgate_core::command::{Assign, Command, Entry, Reply};
-use tollgate_core::ids::{Boot, Incarnation, NodeId, Slot};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::time::{LedgerTime, Sent};
+use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::protocol::command::{Assign, Command, Entry, Reply};
 
 /// What a run is about.
 #[derive(Clone, Debug)]
@@ -109,7 +109,7 @@ fn touch(number: u64) -> Command {
     let limit = Limit {
         name: name("calls"),
         meter: name("requests"),
-        per: tollgate_core::account::Per::Customer,
+        per: tollgate_core::model::account::Per::Customer,
         allowance: Allowance::balance(number),
         on_unavailable: OnUnavailable::Deny,
     };

@@ -5,9 +5,9 @@ use expect_test::expect;
 use jiff::Timestamp;
 use jiff::civil::date;
 use jiff::tz::TimeZone;
-use tollgate_core::account::Window;
-use tollgate_core::calendar::{Calendar, ZoneRule};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::Window;
+use tollgate_core::model::calendar::{Calendar, ZoneRule};
 
 pub(super) fn time(text: &str) -> LedgerTime {
     ledger_time(text.parse().unwrap())

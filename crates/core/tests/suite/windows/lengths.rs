@@ -2,10 +2,10 @@
 
 use super::zones::file;
 use super::{AdminReply, Book, Command, HOUR_MS, MIDNIGHT, OpenNode, Reply, account};
-use tollgate_core::command::{Assign, AssignReply, OpenNodeReply};
-use tollgate_core::file::CatalogFile;
-use tollgate_core::ids::{NodeId, Nonce};
+use tollgate_core::base::ids::{NodeId, Nonce};
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::ledger::windows::SHORT_GRACE_MS;
+use tollgate_core::protocol::command::{Assign, AssignReply, OpenNodeReply};
 
 /// A ledger whose issuer owns the slot of `globex`, which has 100 units in each window.
 fn book(window: &str) -> Book {
@@ -51,7 +51,7 @@ fn each_window_has_its_quota_once() {
 fn a_fixed_window_has_one_name() {
     let parse = |window| {
         format!("live/acme/-/customer/calls/{window}-2026-12-18T00:00:00Z")
-            .parse::<tollgate_core::account::AccountId>()
+            .parse::<tollgate_core::model::account::AccountId>()
     };
     assert!(parse("6h").is_ok());
     for window in ["360min", "06h", "+6h", "1h", "0min", "fixed", "daily"] {

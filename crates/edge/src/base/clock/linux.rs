@@ -2,7 +2,7 @@
 
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::cell::Cell;
-use tollgate_core::time::Mono;
+use tollgate_core::base::time::Mono;
 
 thread_local! {
     /// The kernel tick that this thread saw last, and the exact time that it read then.

@@ -7,7 +7,7 @@
 //! * Everywhere else it is `Instant` too, and may stop during a suspend. `docs/guarantees.md`
 //!   states the consequence under "Platforms".
 
-use tollgate_core::time::Mono;
+use tollgate_core::base::time::Mono;
 
 #[cfg(target_vendor = "apple")]
 pub(super) use clock_monotonic_nanos as nanos;

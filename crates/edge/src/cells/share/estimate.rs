@@ -10,13 +10,13 @@ use super::{ShareCell, Shared};
 use crate::base::clock;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::Mono;
 use tollgate_core::catalog::Pace;
-use tollgate_core::divider::ASK_WAIT_MS;
-use tollgate_core::ids::Units;
+use tollgate_core::model::rate::{Bucket, Rate};
+use tollgate_core::model::share::Share;
 use tollgate_core::protocol::estimates::ESTIMATE_INTERVAL_MS;
-use tollgate_core::rate::{Bucket, Rate};
-use tollgate_core::share::Share;
-use tollgate_core::time::Mono;
+use tollgate_core::shares::divider::ASK_WAIT_MS;
 
 /// What the edge knows about a limit beyond its own share.
 #[derive(Debug)]

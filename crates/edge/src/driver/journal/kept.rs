@@ -3,12 +3,12 @@
 
 use super::{JournalEntry, KnownCluster};
 use std::collections::{BTreeMap, VecDeque};
-use tollgate_core::command::{Report, SpentLine, UsageLine};
-use tollgate_core::ids::{Incarnation, Nonce, Seq, SessionId};
+use tollgate_core::base::ids::{Incarnation, Nonce, Seq, SessionId};
+use tollgate_core::base::tagged::{Advisory, Tagged};
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::protocol::command::{Report, SpentLine, UsageLine};
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::reporter::{Checkpoint, JournalRecord};
-use tollgate_core::tagged::{Advisory, Tagged};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::quota::reporter::{Checkpoint, JournalRecord};
 
 /// The lines in one part of a checkpoint. A part stays far below the largest record.
 pub(super) const LINES_PER_PART: usize = 4096;

@@ -19,12 +19,12 @@ use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
-use tollgate_core::account::Name;
-use tollgate_core::cluster_info::{ClusterId, MemberList};
-use tollgate_core::command::{Report, SpentLine, UsageLine};
-use tollgate_core::ids::{Incarnation, Nonce, Seq, SessionId};
+use tollgate_core::base::ids::{Incarnation, Nonce, Seq, SessionId};
+use tollgate_core::base::tagged::{Advisory, Tagged};
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::cluster_info::{ClusterId, MemberList};
+use tollgate_core::protocol::command::{Report, SpentLine, UsageLine};
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::tagged::{Advisory, Tagged};
 use tollgate_wire::codec::{self, DecodeError, EncodeError};
 use tollgate_wire::record::{self, RecordReadError, RecordReader, RecordTooLong};
 

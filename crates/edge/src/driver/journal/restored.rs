@@ -6,8 +6,8 @@
 //! session before the journal has replaced the old one with it, so a crash cannot repeat any usage.
 
 use super::{JournalEntry, Kept, entries_of};
-use tollgate_core::ids::{Boot, Incarnation, Seq, SessionId};
-use tollgate_core::reporter::{Checkpoint, JournalRecord, Reporter};
+use tollgate_core::base::ids::{Boot, Incarnation, Seq, SessionId};
+use tollgate_core::quota::reporter::{Checkpoint, JournalRecord, Reporter};
 
 impl Kept {
     /// What a journal holds once everything of this reporter is written to it.
@@ -58,10 +58,10 @@ impl Kept {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::account::AccountId;
-    use tollgate_core::command::ReportReply;
-    use tollgate_core::message::SessionAnswer;
-    use tollgate_core::time::Mono;
+    use tollgate_core::base::time::Mono;
+    use tollgate_core::model::account::AccountId;
+    use tollgate_core::protocol::command::ReportReply;
+    use tollgate_core::protocol::message::SessionAnswer;
 
     #[test]
     fn only_usage_that_neither_cluster_has_counted_is_carried_over() {

@@ -4,11 +4,11 @@ use super::kept::LINES_PER_PART;
 use super::*;
 use std::io::{Read, Seek, SeekFrom};
 use tempfile::TempDir;
-use tollgate_core::account::AccountId;
-use tollgate_core::account::Environment;
-use tollgate_core::ids::Boot;
-use tollgate_core::reporter::{JournalRecord, Reporter};
-use tollgate_core::time::{LedgerTime, Mono};
+use tollgate_core::base::ids::Boot;
+use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::account::Environment;
+use tollgate_core::quota::reporter::{JournalRecord, Reporter};
 
 fn name(text: &str) -> Name {
     Name::new(text).unwrap()
@@ -277,8 +277,8 @@ fn the_cluster_keeps_its_bytes_and_outlasts_sessions_and_compaction() {
         id: Some(ClusterId(7)),
         members: MemberList {
             index: 9,
-            nodes: vec![tollgate_core::cluster_info::Member {
-                node: tollgate_core::ids::NodeId(4),
+            nodes: vec![tollgate_core::protocol::cluster_info::Member {
+                node: tollgate_core::base::ids::NodeId(4),
                 address: "a:1".to_owned(),
             }],
         },

@@ -2,7 +2,7 @@
 
 use crate::driver::journal::{Journal, JournalEntry, JournalError};
 use tokio::task::JoinHandle;
-use tollgate_core::ids::Seq;
+use tollgate_core::base::ids::Seq;
 
 /// An operation on the journal.
 pub(crate) enum Step {

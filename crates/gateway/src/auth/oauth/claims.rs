@@ -6,7 +6,7 @@
 use super::Refusal;
 use serde_json::{Map, Value};
 use std::time::Duration;
-use tollgate_core::identity::IdentityProvider;
+use tollgate_core::model::identity::IdentityProvider;
 use tollgate_edge::Identity;
 
 /// The claim with the client's id in RFC 9068 and RFC 7662.

@@ -9,7 +9,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
-use tollgate_core::duration;
+use tollgate_core::base::duration;
 
 /// The longest client secret, in bytes.
 const SECRET_BYTES_MAX: usize = 4096;

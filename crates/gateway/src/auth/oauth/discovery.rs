@@ -3,7 +3,7 @@
 use super::fetch::{self, Fetcher};
 use super::jwks::{self, SigningKey};
 use http::Uri;
-use tollgate_core::identity::IdentityProvider;
+use tollgate_core::model::identity::IdentityProvider;
 
 /// Fetches the provider's current keys. An error is a message for the log.
 pub(super) async fn signing_keys(

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
-use tollgate_core::identity::IdentityProvider;
+use tollgate_core::model::identity::IdentityProvider;
 use tollgate_edge::{Edge, Guess, Identity};
 
 /// The most requests to one provider at a time.
@@ -287,8 +287,8 @@ mod tests {
     use axum::routing::post;
     use axum::{Json, Router};
     use serde_json::json;
-    use tollgate_core::account::Name;
-    use tollgate_core::identity::AcceptedCredentials;
+    use tollgate_core::model::account::Name;
+    use tollgate_core::model::identity::AcceptedCredentials;
 
     /// The provider and the form of each request that has arrived.
     type Requests = Arc<Mutex<Vec<(String, String)>>>;

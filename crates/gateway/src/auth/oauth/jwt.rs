@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, Header, dangerous};
 use std::sync::Arc;
-use tollgate_core::identity::{IdentityProvider, JWT_ALGORITHMS};
+use tollgate_core::model::identity::{IdentityProvider, JWT_ALGORITHMS};
 
 /// The most keys that are tried for a token that names none.
 const KEYS_TRIED_MAX: usize = 8;

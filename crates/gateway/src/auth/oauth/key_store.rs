@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
-use tollgate_core::identity::IdentityProvider;
+use tollgate_core::model::identity::IdentityProvider;
 
 /// The shortest time between fetches that tokens with an unknown key can cause.
 const DEMAND_INTERVAL: Duration = Duration::from_secs(5);

@@ -34,7 +34,7 @@ use refusal::Refusal;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tollgate_core::identity::IMPORTED_KEY_BYTES_MAX;
+use tollgate_core::model::identity::IMPORTED_KEY_BYTES_MAX;
 use tollgate_edge::{Edge, Identity, Reason};
 use tollgate_http::metrics::Page;
 

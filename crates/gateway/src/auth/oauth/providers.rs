@@ -4,7 +4,7 @@ use super::introspection::Endpoint;
 use super::key_store::KeyStore;
 use super::{Claims, Shared};
 use std::sync::Arc;
-use tollgate_core::identity::{AcceptedCredentials, IdentityProvider};
+use tollgate_core::model::identity::{AcceptedCredentials, IdentityProvider};
 
 /// One identity provider as the catalog describes it.
 pub(super) struct Provider {

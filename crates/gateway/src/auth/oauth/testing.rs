@@ -12,7 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tollgate_core::identity::IdentityProvider;
+use tollgate_core::model::identity::IdentityProvider;
 
 pub(super) const ISSUER: &str = "https://id.example/";
 

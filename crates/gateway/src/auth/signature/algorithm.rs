@@ -3,7 +3,7 @@
 use super::Refusal;
 use ring::hmac;
 use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
-use tollgate_core::identity::{SignatureAlgorithm, Verifier};
+use tollgate_core::model::identity::{SignatureAlgorithm, Verifier};
 
 /// Refuses an `alg` parameter that is not the key's algorithm. The parameter never selects one.
 pub(super) fn require_same(stated: Option<&str>, key: &Verifier) -> Result<(), Refusal> {

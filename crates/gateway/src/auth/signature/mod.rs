@@ -30,7 +30,7 @@ use message::Message;
 use replay::{ReplayCache, Sighting};
 use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tollgate_core::identity::Verifier;
+use tollgate_core::model::identity::Verifier;
 use tollgate_edge::{Edge, Identity, Reason};
 
 /// Verifies signed requests, and remembers those that it has accepted.

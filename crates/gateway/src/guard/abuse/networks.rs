@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use tollgate_core::account::{Name, network};
 use tollgate_core::base::recent::RecentMap;
+use tollgate_core::model::account::{Name, network};
 
 pub(crate) const THRESHOLD_DEFAULT: u32 = 20;
 pub(super) const THRESHOLDS: RangeInclusive<u32> = 2..=1000;

@@ -6,9 +6,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
-use tollgate_core::account::{Name, Per, network};
+use tollgate_core::base::duration;
 use tollgate_core::base::recent::RecentMap;
-use tollgate_core::duration;
+use tollgate_core::model::account::{Name, Per, network};
 use tollgate_edge::{CallerId, Decision, Request};
 use tollgate_http::metrics::Counter;
 

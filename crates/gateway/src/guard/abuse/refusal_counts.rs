@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
-use tollgate_core::account::Name;
+use tollgate_core::model::account::Name;
 use tollgate_http::metrics::{Counter, Labels};
 
 /// The most pairs of a plan and a limit that get a series of their own. A catalog may have a plan

@@ -5,10 +5,10 @@ use crate::admin::roles::Caller;
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tollgate_core::admin::AdminCommand;
-use tollgate_core::command::Command;
+use tollgate_core::ledger::admin::AdminCommand;
 use tollgate_core::protocol::access::AccessChange;
-use tollgate_core::version::CLUSTER_VERSION_3;
+use tollgate_core::protocol::command::Command;
+use tollgate_core::protocol::version::CLUSTER_VERSION_3;
 use tollgate_wire::identity::PeerIdentity;
 
 /// How old the recorded use of a caller may be before it is recorded again.

@@ -17,11 +17,11 @@ use tollgate_api::access::{
     self as api, AccessReason, ApprovalPolicy, ChangeDifference, ChangeRequests, PendingChange,
     SetApprovalPolicy,
 };
-use tollgate_core::admin::access::{ChangeRequest, Difference};
-use tollgate_core::hex;
-use tollgate_core::ids::Revision;
+use tollgate_core::base::hex;
+use tollgate_core::base::ids::Revision;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::ledger::admin::access::{ChangeRequest, Difference};
 use tollgate_core::protocol::access::{AccessChange, AdminRole, ResourceKind, ResourceKinds};
-use tollgate_core::time::LedgerTime;
 use utoipa::IntoParams;
 
 const STATUSES: [&str; 5] = ["pending", "approved", "rejected", "expired", "outdated"];

@@ -14,7 +14,7 @@ use axum::response::Response;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use tollgate_api::access::{TOKEN_PREFIX, TokenParts};
-use tollgate_core::account::Name;
+use tollgate_core::model::account::Name;
 use tollgate_wire::identity::PeerIdentity;
 
 /// Attaches the [`Caller`] to a request, or refuses the request.

@@ -12,9 +12,9 @@ use axum::extract::State;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use std::sync::Arc;
 use tollgate_api::access::{AccessGrant, AccessReview, AuditCheckpoint, AuditPublicKey};
-use tollgate_core::admin::access::Token;
-use tollgate_core::hex;
+use tollgate_core::base::hex;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::access::Token;
 
 /// Show who has access to the admin API
 ///

@@ -16,9 +16,9 @@ use super::routes::Routes;
 use crate::base::clock;
 use axum::http::StatusCode;
 use axum::middleware;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::protocol::access::{AccessReply, ResourceKinds};
-use tollgate_core::time::LedgerTime;
 use utoipa_axum::routes;
 
 /// The routes of access control. The ledger decides who may change which token or request.

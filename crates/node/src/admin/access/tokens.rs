@@ -17,13 +17,13 @@ use tollgate_api::access::{
     self as api, AccessReason, CreateToken, CreatedToken, Me, PendingChange, RevokedToken,
     TOKEN_PREFIX, TokenParts, Tokens,
 };
-use tollgate_core::account::Name;
-use tollgate_core::admin::AdminReply;
-use tollgate_core::admin::access::Token;
-use tollgate_core::hex;
+use tollgate_core::base::hex;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::AdminReply;
+use tollgate_core::ledger::admin::access::Token;
+use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::{AccessChange, AccessReply, AdminRole, NewToken};
-use tollgate_core::tagged::Tagged;
 use utoipa::IntoParams;
 
 /// Show who the caller is

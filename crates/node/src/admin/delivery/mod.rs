@@ -23,9 +23,9 @@ use tollgate_api::delivery::{
     DeleteDestination, DeliveryState, DeliveryStatus, DestinationChanged, RejectedDelivery,
     RejectedDeliveryList, SelectRejected,
 };
-use tollgate_core::admin::{AdminCommand, AdminReply};
-use tollgate_core::ids::Revision;
+use tollgate_core::base::ids::Revision;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply};
 use tollgate_core::ledger::delivery::{Destination, Progress};
 use tollgate_core::protocol::delivery::{
     DestinationAction, DestinationChange, DestinationId, DestinationKind, NewSecret,

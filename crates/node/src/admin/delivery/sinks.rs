@@ -21,13 +21,13 @@ use tollgate_api::delivery::{
     CreateSink, DeleteDestination, DeliverySecret, DestinationChanged, RejectedDeliveryList,
     SelectRejected, Sink, SinkFormat, SinkList, SinkStart, UpdateSink,
 };
-use tollgate_core::account::Name;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::delivery::{Destination, Progress};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::terms::METERS_MAX;
 use tollgate_core::protocol::delivery::{
     DestinationAction, DestinationId, DestinationKind, Format, NewSecret, Settings,
 };
-use tollgate_core::terms::METERS_MAX;
 use utoipa_axum::routes;
 
 /// The longest bearer token, in bytes.

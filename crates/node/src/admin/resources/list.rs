@@ -17,9 +17,9 @@ use tollgate_api::catalog::{
     OauthClientPage, PlanPage, RoutePage, SigningKeyPage,
 };
 use tollgate_api::common::{ByCustomer, ByLicense, Paging};
-use tollgate_core::account::Name;
 use tollgate_core::catalog::{Catalog, Key};
 use tollgate_core::ledger::Ledger;
+use tollgate_core::model::account::Name;
 use utoipa_axum::routes;
 
 pub(super) fn routes() -> Routes {

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tollgate_api::catalog::{CreatedKey, NewKey};
 use tollgate_api::common::Environment;
-use tollgate_core::account::Name;
-use tollgate_core::admin::Change;
+use tollgate_core::base::ids::{Revision, Slot};
+use tollgate_core::catalog::file::{Expiry, KeyEntry};
 use tollgate_core::catalog::{Catalog, SecretMac};
-use tollgate_core::file::{Expiry, KeyEntry};
-use tollgate_core::ids::{Revision, Slot};
-use tollgate_core::{credential, hex};
+use tollgate_core::ledger::admin::Change;
+use tollgate_core::model::account::Name;
+use tollgate_core::{base::hex, model::credential};
 
 /// A key that has been generated but not yet stored.
 pub(super) struct GeneratedKey {

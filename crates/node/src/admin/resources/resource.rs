@@ -5,11 +5,11 @@ use crate::admin::keys::key_id;
 use crate::admin::problem::{self, Problem};
 use serde_json::{Value, json};
 use std::fmt;
-use tollgate_core::account::Name;
 use tollgate_core::catalog::Catalog;
-use tollgate_core::file::CatalogFile;
-use tollgate_core::key_details::{DeclaredCaller, KeyDetails, LABEL_BYTES_MAX};
-use tollgate_core::terms::KeyTerms;
+use tollgate_core::catalog::file::CatalogFile;
+use tollgate_core::model::account::Name;
+use tollgate_core::model::key_details::{DeclaredCaller, KeyDetails, LABEL_BYTES_MAX};
+use tollgate_core::model::terms::KeyTerms;
 
 /// One resource, which need not exist.
 #[derive(Clone, Debug)]

@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tollgate_api::catalog as api;
 use tollgate_core::catalog::{Catalog, Customer, Key, License, Plan, Secret};
-use tollgate_core::key_details::KeyKind;
 use tollgate_core::ledger::Ledger;
+use tollgate_core::model::key_details::KeyKind;
 
 /// Reads a resource. If it is missing, it may have been created a moment ago, so the lookup is
 /// repeated once the replica is current.

@@ -24,10 +24,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
-use tollgate_core::admin::{AdminCommand, AdminReply, Change};
+use tollgate_core::base::ids::Revision;
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::catalog::{self, Catalog};
-use tollgate_core::file::CatalogFile;
-use tollgate_core::ids::Revision;
+use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change};
 use tollgate_core::protocol::resources::{Guard, ResourceItem};
 
 /// The response to a request that created a resource.

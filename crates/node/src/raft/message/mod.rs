@@ -14,7 +14,7 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use tollgate_core::tagged::Advisory;
+use tollgate_core::base::tagged::Advisory;
 use tollgate_wire::codec;
 use tollgate_wire::frame::Class;
 

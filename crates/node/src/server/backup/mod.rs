@@ -17,10 +17,10 @@ use crate::storage::backup::{Changes, NewDirectory, Part, Reader, Stopped, Write
 use crate::storage::{Machine, RestoreError};
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use tollgate_core::audit::{Head, verify_from};
-use tollgate_core::ids::{Incarnation, NodeId};
+use tollgate_core::base::ids::{Incarnation, NodeId};
 use tollgate_core::ledger::records::{Meta, Record};
-use tollgate_core::version::CLUSTER_VERSION;
+use tollgate_core::protocol::audit::{Head, verify_from};
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_wire::quic::Lineage;
 
 /// A backup file whose checksum and audit chain are intact.

@@ -5,11 +5,11 @@ use crate::machine::{SharedLedger, decode_audit, decode_record};
 use crate::storage::backup::{Part, Reader, Stopped};
 use std::collections::BTreeMap;
 use std::path::Path;
-use tollgate_core::account::{Environment, Name};
-use tollgate_core::audit::AuditEntry;
-use tollgate_core::ids::Units;
+use tollgate_core::base::ids::Units;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::records::{Record, RecordKey, UsageKey};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::protocol::audit::AuditEntry;
 
 /// What a later state has that the backup lacks.
 #[derive(Clone, Debug, Default)]

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 use openraft::storage::RaftLogStorage;
 use tokio::time::sleep;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_node::consensus::Consensus;
 use tollgate_node::raft::{Hooks, RaftNode, Settings};
 use tollgate_node::storage::{

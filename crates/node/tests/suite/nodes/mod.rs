@@ -18,7 +18,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_node::consensus::{Consensus, Standing};
 use tollgate_node::raft::quic::Peers;
 use tollgate_node::raft::{CallError, Hooks, Peer, RaftNode, Settings, Transport};

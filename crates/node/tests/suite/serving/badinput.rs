@@ -4,9 +4,9 @@
 use super::cluster::Cluster;
 use super::edge::Edge;
 use tokio::io::AsyncWriteExt;
-use tollgate_core::account::{AccountId, Name};
-use tollgate_core::ids::{AskNo, Boot, Epoch, Incarnation, Seq, Slot};
-use tollgate_core::message::{
+use tollgate_core::base::ids::{AskNo, Boot, Epoch, Incarnation, Seq, Slot};
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::message::{
     Ask, Demand, EdgeMessage, Hello, Lease, Sender, SlotDemand, SlotLease,
 };
 use tollgate_wire::frame::{Class, FRAME_VERSION};

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 use tempfile::TempDir;
-use tollgate_core::ids::{Boot, NodeId, SessionId, Slot};
+use tollgate_core::base::ids::{Boot, NodeId, SessionId, Slot};
 use tollgate_node::config::ServerConfig;
 use tollgate_node::server::{Server, ServerError};
 use tollgate_ports::Ports;

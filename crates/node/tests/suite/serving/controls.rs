@@ -5,7 +5,7 @@ use super::cluster::{Cluster, eventually};
 use super::members::at_leader;
 use super::versions::upgrade;
 use serde_json::{Value, json};
-use tollgate_core::version::CLUSTER_VERSION_3;
+use tollgate_core::protocol::version::CLUSTER_VERSION_3;
 
 async fn add_credit(cluster: &Cluster) -> (u16, Value) {
     let body = json!({ "license": "acme-free", "meter": "requests", "units": 500 });

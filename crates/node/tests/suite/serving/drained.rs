@@ -7,10 +7,10 @@ use super::members::at_leader;
 use super::{catalog, key_of};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
-use tollgate_core::account::AccountId;
-use tollgate_core::command::ReportReply;
-use tollgate_core::ids::{Boot, NodeId, Seq, SessionId, Slot};
-use tollgate_core::message::{LeaseState, ResolveOutcome};
+use tollgate_core::base::ids::{Boot, NodeId, Seq, SessionId, Slot};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::command::ReportReply;
+use tollgate_core::protocol::message::{LeaseState, ResolveOutcome};
 
 /// Units a second that the edge says it uses, so that its issuer has some ahead.
 const DEMAND: u64 = 1000;

@@ -2,12 +2,14 @@
 
 use super::cluster::{NAME, soon};
 use std::net::SocketAddr;
-use tollgate_core::account::{AccountId, Environment, Name};
-use tollgate_core::command::{OpenSessionReply, Report, ReportReply, SpentLine, UsageLine};
-use tollgate_core::ids::{
+use tollgate_core::base::ids::{
     AskNo, Boot, Incarnation, LeaseNo, NodeId, Nonce, Rev, Revision, Seq, SessionId, Slot,
 };
-use tollgate_core::message::{
+use tollgate_core::model::account::{AccountId, Environment, Name};
+use tollgate_core::protocol::command::{
+    OpenSessionReply, Report, ReportReply, SpentLine, UsageLine,
+};
+use tollgate_core::protocol::message::{
     AnswerLine, Ask, Demand, DemandLine, EdgeMessage, Held, Hello, Lease, LeaseLine, LeaseState,
     NodeMessage, Rejoin, Resolve, ResolveAnswer, ResolveOutcome, Route, Sender, ShareLines,
     SharesOutcome, SlotDemand, SlotLease, SlotOutcome, Standing,

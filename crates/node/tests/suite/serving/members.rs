@@ -4,8 +4,8 @@ use super::cluster::{Cluster, PAUSE, eventually, soon};
 use super::edge::account_of;
 use super::{catalog, with_key, with_key_of};
 use serde_json::{Value, json};
-use tollgate_core::command::ReportReply;
-use tollgate_core::ids::Seq;
+use tollgate_core::base::ids::Seq;
+use tollgate_core::protocol::command::ReportReply;
 use tollgate_node::fatal::EXIT_REMOVED;
 use tollgate_node::server::Server;
 

@@ -23,10 +23,10 @@ mod write_off;
 
 use cluster::{Cluster, eventually};
 use serde_json::json;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::Allowance;
-use tollgate_core::command::ReportReply;
-use tollgate_core::message::{LeaseState, NodeMessage, ResolveOutcome};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::protocol::command::ReportReply;
+use tollgate_core::protocol::message::{LeaseState, NodeMessage, ResolveOutcome};
 
 const QUOTA: u64 = 20;
 
@@ -59,7 +59,7 @@ async fn key_of(cluster: &Cluster, catalog: serde_json::Value) -> (String, Strin
     let (status, made) = cluster.post("/admin/v1/keys", &[], &body).await;
     assert_eq!(status, 201, "{made}");
     let credential = made["credential"].as_str().unwrap();
-    let presented = tollgate_core::credential::parse(credential).unwrap();
+    let presented = tollgate_core::model::credential::parse(credential).unwrap();
     (presented.key.to_owned(), presented.secret.to_owned())
 }
 
@@ -79,7 +79,7 @@ async fn a_key_resolves_with_units_in_one_round_trip_and_its_use_settles_once() 
 
     let report = edge.report(1, &key, &account, 3);
     let settled = ReportReply::Settled {
-        last_seq: tollgate_core::ids::Seq(1),
+        last_seq: tollgate_core::base::ids::Seq(1),
     };
     assert_eq!(edge.send_report(&report).await, settled);
     assert_eq!(
@@ -108,7 +108,7 @@ async fn a_key_resolves_with_units_in_one_round_trip_and_its_use_settles_once() 
     let body = json!({ "license": "acme-free", "reason": "a test" });
     let (_, made) = cluster.post("/admin/v1/keys", &[], &body).await;
     let second = made["key"].as_str().unwrap();
-    let last_seq = tollgate_core::ids::Seq(2);
+    let last_seq = tollgate_core::base::ids::Seq(2);
     let settled = ReportReply::Settled { last_seq };
     let report = edge.report(2, second, &account, 2);
     assert_eq!(edge.send_report(&report).await, settled);

@@ -4,7 +4,7 @@ use crate::serving::cluster::soon;
 use crate::serving::with_key_of;
 use serde_json::json;
 use tollgate_core::catalog::Allowance;
-use tollgate_core::message::ResolveOutcome;
+use tollgate_core::protocol::message::ResolveOutcome;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edge_that_asks_for_a_rate_gets_a_share_of_it_and_no_more_than_there_is() {

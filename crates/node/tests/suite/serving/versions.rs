@@ -4,7 +4,7 @@ use super::catalog;
 use super::cluster::{Cluster, eventually, soon};
 use super::members::{add, at_leader, remove};
 use serde_json::{Value, json};
-use tollgate_core::version::{CLUSTER_VERSION as NEW, CLUSTER_VERSION_FIRST as OLD};
+use tollgate_core::protocol::version::{CLUSTER_VERSION as NEW, CLUSTER_VERSION_FIRST as OLD};
 
 pub(super) async fn upgrade(cluster: &Cluster, once: &str) -> (u16, Value) {
     at_leader(cluster, once, "/admin/v1/cluster/upgrade", json!({})).await

@@ -7,7 +7,7 @@ use super::text::{count, escape, latency, moment, outcome_style, percent, span};
 use super::{charts, timeline};
 use crate::cli::output::{command_line, number};
 use std::cmp::Reverse;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 /// The number of quotas that get a chart.
 const QUOTAS_DRAWN: usize = 6;

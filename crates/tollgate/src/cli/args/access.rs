@@ -48,7 +48,7 @@ pub struct NewToken {
     #[arg(long, value_parser = ["admin", "operator", "billing", "viewer"])]
     pub role: String,
     /// How long the token is valid, up to 366d.
-    #[arg(long, default_value = "30d", value_name = "DURATION", value_parser = tollgate_core::duration::parse)]
+    #[arg(long, default_value = "30d", value_name = "DURATION", value_parser = tollgate_core::base::duration::parse)]
     pub expires: Duration,
     /// The reason for the audit log. By default it says what the token is for.
     #[arg(long)]

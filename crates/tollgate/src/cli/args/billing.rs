@@ -2,7 +2,7 @@
 
 use super::{Change, Reach};
 use clap::{Args, Subcommand};
-use tollgate_core::credit::{Expiry, ExpiryError};
+use tollgate_core::protocol::credit::{Expiry, ExpiryError};
 
 /// The subcommands of `credit`.
 #[derive(Debug, Subcommand)]

@@ -52,5 +52,5 @@ pub struct Change {
     pub idempotency_key: Option<String>,
     /// Fail unless the catalog is at this revision.
     #[arg(long)]
-    pub base_revision: Option<tollgate_core::ids::Revision>,
+    pub base_revision: Option<tollgate_core::base::ids::Revision>,
 }

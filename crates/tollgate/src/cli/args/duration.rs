@@ -1,6 +1,6 @@
 //! Parses the options that take a duration, and checks their ranges.
 //!
-//! All of them accept the spellings of [`tollgate_core::duration::parse`]. `--reorder`, `--wait` and
+//! All of them accept the spellings of [`tollgate_core::base::duration::parse`]. `--reorder`, `--wait` and
 //! `--clock-ahead` also accept a bare number of seconds.
 
 use std::fmt;
@@ -88,7 +88,7 @@ fn seconds(text: &str) -> Result<i128, String> {
 /// Parses a duration, which may start with a plus sign.
 fn parse(text: &str) -> Result<Duration, String> {
     let unsigned = text.strip_prefix('+').unwrap_or(text);
-    tollgate_core::duration::parse(unsigned).map_err(|error| error.to_string())
+    tollgate_core::base::duration::parse(unsigned).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use tollgate_api::access::{AuditCheckpoint, AuditPublicKey};
-use tollgate_core::audit::Head;
-use tollgate_core::hex;
+use tollgate_core::base::hex;
+use tollgate_core::protocol::audit::Head;
 
 /// The largest file of checkpoints, in bytes. It holds more than 25 years of hourly ones.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;

@@ -8,7 +8,7 @@ pub mod token;
 use crate::cli::output::Failure;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 /// The number of rows requested per page.
 const PAGE: usize = 1000;

@@ -5,7 +5,7 @@ use serde::Deserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeSet;
 use std::fmt;
-use tollgate_core::file::CatalogFile;
+use tollgate_core::catalog::file::CatalogFile;
 
 /// The fields of a [`CatalogFile`].
 const FIELDS: &[&str] = &[

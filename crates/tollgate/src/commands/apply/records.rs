@@ -8,11 +8,11 @@ use crate::cli::input::{TreeSize, memory_bytes};
 use serde::Serialize;
 use std::collections::HashMap;
 use std::ops::Range;
-use tollgate_core::account::Name;
-use tollgate_core::admin::{Item, ItemView, KeyView};
-use tollgate_core::credential::slot_of_key;
-use tollgate_core::file::{CatalogFile, FileItems};
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::catalog::file::{CatalogFile, FileItems};
+use tollgate_core::ledger::admin::{Item, ItemView, KeyView};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::credential::slot_of_key;
 use tollgate_core::model::problem::{PROBLEMS_MAX, Problem};
 use tollgate_core::protocol::credentials::CredentialItem;
 

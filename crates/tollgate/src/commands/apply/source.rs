@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
-use tollgate_core::file::{CatalogFile, FileItems};
+use tollgate_core::catalog::file::{CatalogFile, FileItems};
 use tollgate_core::model::problem::Problem;
 use tollgate_node::admin::BODY_BYTES_MAX;
 

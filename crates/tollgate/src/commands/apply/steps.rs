@@ -13,8 +13,8 @@ use crate::admin::client::{AdminClient, IDEMPOTENCY_KEY, draw_key};
 use crate::cli::args::{Apply, Change};
 use crate::cli::output::{Exit, Failure, Format, Progress, number, say, show, warn};
 use crate::commands::change::if_match;
-use tollgate_core::admin::PART_BYTES_MAX;
-use tollgate_core::admin::access::{REQUEST_BYTES_MAX, REQUEST_RECORDS_MAX};
+use tollgate_core::ledger::admin::PART_BYTES_MAX;
+use tollgate_core::ledger::admin::access::{REQUEST_BYTES_MAX, REQUEST_RECORDS_MAX};
 use tollgate_node::admin::BODY_BYTES_MAX;
 
 /// Compares the records with the catalog, and applies them unless this is a dry run.

@@ -7,7 +7,7 @@
 use crate::cli::input::line_at;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use tollgate_core::file::CatalogFile;
+use tollgate_core::catalog::file::CatalogFile;
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 

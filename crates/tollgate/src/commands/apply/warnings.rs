@@ -1,8 +1,8 @@
 //! Finds routes that are valid, but let a client avoid its charge.
 
-use tollgate_core::file::CatalogFile;
-use tollgate_core::file::field::Field;
-use tollgate_core::routes::Measure;
+use tollgate_core::catalog::file::CatalogFile;
+use tollgate_core::catalog::file::field::Field;
+use tollgate_core::model::routes::Measure;
 
 /// Describes each meter that a route reads from a header and does not reserve, with the path of its field.
 pub(super) fn unreserved_headers(file: &CatalogFile) -> Vec<String> {

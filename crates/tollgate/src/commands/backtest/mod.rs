@@ -20,9 +20,9 @@ use reading::Source;
 use report::Report;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tollgate_core::account::Per;
 use tollgate_core::backtest::{Backtest, Candidate, CandidateError};
-use tollgate_core::calendar::{Zone, ZoneRule};
+use tollgate_core::model::account::Per;
+use tollgate_core::model::calendar::{Zone, ZoneRule};
 
 /// Runs the command.
 ///

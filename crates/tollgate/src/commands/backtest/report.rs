@@ -6,10 +6,10 @@ use crate::logs::interner::Subjects;
 use serde::{Serialize, Serializer};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use tollgate_core::account::Name;
 use tollgate_core::backtest::over_time::{OverTime, Step};
 use tollgate_core::backtest::verdict::{Harm, Hour};
 use tollgate_core::backtest::{Backtest, Second, Verdict};
+use tollgate_core::model::account::Name;
 
 /// The complete results of a backtest.
 #[derive(Debug, Serialize)]

@@ -5,8 +5,8 @@ use crate::cli::output::{number, table};
 use crate::cli::terminal::is_active;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use tollgate_core::account::Name;
 use tollgate_core::backtest::Second;
+use tollgate_core::model::account::Name;
 
 /// The number of subjects shown in each table.
 const SUBJECTS_SHOWN: usize = 10;

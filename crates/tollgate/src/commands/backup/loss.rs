@@ -6,8 +6,8 @@ use crate::cli::output::{Failure, number};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
-use tollgate_core::audit::{Action, AuditEntry, Head};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::protocol::audit::{Action, AuditEntry, Head};
 use tollgate_node::machine::SharedLedger;
 use tollgate_node::server::backup::{Verified, read_newer};
 

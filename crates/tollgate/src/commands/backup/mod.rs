@@ -9,9 +9,9 @@ use crate::cli::output::{Failure, Format, Progress, number, show};
 use loss::Loss;
 use serde::Serialize;
 use std::path::Path;
-use tollgate_core::hex;
+use tollgate_core::base::hex;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::time::LedgerTime;
 use tollgate_node::machine::SharedLedger;
 use tollgate_node::server::backup::{self, BackupError, Verified};
 

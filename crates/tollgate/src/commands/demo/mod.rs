@@ -182,7 +182,7 @@ impl Play {
     }
 
     async fn apply(&self, toml: &str, reason: &str) -> Result<(), Failure> {
-        let file: tollgate_core::file::CatalogFile =
+        let file: tollgate_core::catalog::file::CatalogFile =
             toml::from_str(toml).map_err(Failure::failed)?;
         let body = json!({ "file": file, "reason": reason });
         let _: Value = self.admin.post("/admin/v1/apply", &[], &body).await?;

@@ -9,9 +9,9 @@ use crate::logs::parser::AccessLog;
 use std::collections::HashMap;
 use std::fmt::Write;
 use std::sync::Arc;
-use tollgate_core::account::Environment;
-use tollgate_core::credential::{self, RANDOM_BYTES};
-use tollgate_core::ids::Slot;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential::{self, RANDOM_BYTES};
 
 /// The access log that the repository ships.
 const LOG: &[u8] = include_bytes!("../../../testdata/access.log.gz");
@@ -204,7 +204,7 @@ impl Story {
     pub fn file(&self) -> String {
         let mut text = plans(RAISED.0);
         for c in &self.customers {
-            let hex = tollgate_core::hex::encode(&c.sha256);
+            let hex = tollgate_core::base::hex::encode(&c.sha256);
             // Writing to a String cannot fail.
             let _ = write!(
                 text,
@@ -349,7 +349,7 @@ impl Random {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::file::CatalogFile;
+    use tollgate_core::catalog::file::CatalogFile;
 
     #[test]
     fn the_story_is_a_valid_catalog_and_comes_again() {

@@ -186,7 +186,7 @@ const CHANGE_MS_MAX: u64 = 1_000;
 
 /// How far ledger time may be ahead of a correct clock, in ms. Windows would start early by the
 /// same amount.
-const LEDGER_AHEAD_MS_MAX: u64 = tollgate_core::guarded_clock::AGREE_MS;
+const LEDGER_AHEAD_MS_MAX: u64 = tollgate_core::cluster::guarded_clock::AGREE_MS;
 
 /// An account for which a guarantee was violated.
 #[derive(Debug, Serialize)]

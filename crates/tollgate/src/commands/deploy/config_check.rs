@@ -8,7 +8,7 @@ use serde::Serialize;
 use std::io::Read;
 use std::path::Path;
 use std::time::SystemTime;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_node::config::CONFIG_BYTES_MAX;
 use tollgate_node::pepper::Pepper;
 use tollgate_wire::identity::Role;

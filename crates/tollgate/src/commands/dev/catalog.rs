@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tollgate_core::file::CatalogFile;
-use tollgate_core::routes::Pattern;
+use tollgate_core::catalog::file::CatalogFile;
+use tollgate_core::model::routes::Pattern;
 
 /// How often the file is looked at. Polling also notices editors that replace the file, and mounts
 /// that deliver no change events.

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use tollgate_api::access::{CreateToken, CreatedToken, Me};
-use tollgate_core::admin::access::TOKEN_LIFETIME_MS_MAX;
+use tollgate_core::ledger::admin::access::TOKEN_LIFETIME_MS_MAX;
 
 /// Returns the token. `dev` also works without it, so a failure is only a warning.
 pub(super) async fn token(node: &DevNode) -> Option<String> {

@@ -17,13 +17,13 @@ use new_cluster::NewCluster;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::mem::take;
-use tollgate_core::account::{Environment, Name};
 use tollgate_core::catalog::Plan;
-use tollgate_core::file::CatalogFile;
-use tollgate_core::identity::Verifier;
-use tollgate_core::key_details::{KeyDetails, KeyKind};
+use tollgate_core::catalog::file::CatalogFile;
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::identity::Verifier;
+use tollgate_core::model::key_details::{KeyDetails, KeyKind};
 use tollgate_core::model::labels::Labels;
-use tollgate_core::terms::PlanTerms;
+use tollgate_core::model::terms::PlanTerms;
 
 /// The number of rows requested per page.
 const PAGE: usize = 1000;

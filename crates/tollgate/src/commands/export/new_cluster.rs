@@ -4,12 +4,12 @@
 use crate::cli::output::{Exit, Failure, number};
 use std::collections::BTreeMap;
 use std::mem::discriminant;
-use tollgate_core::account::Name;
+use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::catalog::{Allowance, License, Plan};
-use tollgate_core::file::CatalogFile;
-use tollgate_core::key_details::{KeyDetails, KeyKind};
+use tollgate_core::model::account::Name;
+use tollgate_core::model::key_details::{KeyDetails, KeyKind};
 use tollgate_core::model::labels::Labels;
-use tollgate_core::terms::{Amount, KeyTerms, LicenseTerms, PlanTerms};
+use tollgate_core::model::terms::{Amount, KeyTerms, LicenseTerms, PlanTerms};
 
 /// A plan's id and one of its versions.
 type Version = (Name, u32);

@@ -11,9 +11,9 @@ use crate::cli::terminal::{one_line, to_toml};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
-use tollgate_core::file::{CatalogFile, PlanEntry, field::Field};
-use tollgate_core::routes::Route;
-use tollgate_core::terms::PlanTerms;
+use tollgate_core::catalog::file::{CatalogFile, PlanEntry, field::Field};
+use tollgate_core::model::routes::Route;
+use tollgate_core::model::terms::PlanTerms;
 
 /// The largest document, in bytes. The largest public ones have about half of this.
 const DOCUMENT_BYTES_MAX: u64 = 128 << 20;

@@ -3,7 +3,7 @@
 use super::Notes;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use tollgate_core::routes::{PATTERN_BYTES_MAX, ROUTES_MAX};
+use tollgate_core::model::routes::{PATTERN_BYTES_MAX, ROUTES_MAX};
 
 const METHODS: [&str; 9] = [
     "get", "head", "post", "put", "patch", "delete", "options", "trace", "query",

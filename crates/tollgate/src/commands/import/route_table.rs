@@ -5,9 +5,9 @@ use super::openapi::Operation;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tollgate_core::account::{NAME_BYTES_MAX, Name};
-use tollgate_core::routes::{Conflict, Pattern, Route, Router};
-use tollgate_core::terms::{REQUESTS, Scope};
+use tollgate_core::model::account::{NAME_BYTES_MAX, Name};
+use tollgate_core::model::routes::{Conflict, Pattern, Route, Router};
+use tollgate_core::model::terms::{REQUESTS, Scope};
 
 /// How many characters of an id are left for a number that makes it unique.
 const NUMBER_CHARS: usize = 6;

@@ -12,7 +12,7 @@ use std::fs::File;
 use std::io::{ErrorKind, Read};
 use tollgate_api::access::PendingChange;
 use tollgate_core::catalog::PROBLEMS_MAX;
-use tollgate_core::file::IMPORT_REQUEST_KEYS_MAX;
+use tollgate_core::catalog::file::IMPORT_REQUEST_KEYS_MAX;
 
 /// The space for keys in one request.
 const BATCH_BYTES_MAX: usize = tollgate_node::admin::BODY_BYTES_MAX / 2;

@@ -15,9 +15,9 @@ use columns::{COLUMNS, Column, Header};
 use hashbrown::HashTable;
 use std::collections::BTreeSet;
 use tollgate_core::catalog::PROBLEMS_MAX;
-use tollgate_core::file::ImportedKeyEntry;
-use tollgate_core::file::field::Field;
-use tollgate_core::terms::ITEM_BYTES_MAX;
+use tollgate_core::catalog::file::ImportedKeyEntry;
+use tollgate_core::catalog::file::field::Field;
+use tollgate_core::model::terms::ITEM_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The largest file, in bytes. It has room for a million keys with their names.

@@ -12,7 +12,7 @@ use crate::cli::output::{Failure, Format, say, show, table};
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
 use target::Target;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 /// The number of rows requested per page.
 const PAGE: usize = 1000;

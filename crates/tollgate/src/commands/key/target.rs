@@ -9,10 +9,10 @@ use crate::cli::output::{Exit, Failure};
 use crate::commands::change::post_as;
 use serde_json::{Value, json};
 use std::io::{BufRead, IsTerminal, Read};
-use tollgate_core::credential::{self, KEY_ID_CHARS};
-use tollgate_core::hex;
-use tollgate_core::identity::{IMPORTED_KEY_BYTES_MAX, Lookup};
-use tollgate_core::key_details::SHARED_SECRET_PREFIX;
+use tollgate_core::base::hex;
+use tollgate_core::model::credential::{self, KEY_ID_CHARS};
+use tollgate_core::model::identity::{IMPORTED_KEY_BYTES_MAX, Lookup};
+use tollgate_core::model::key_details::SHARED_SECRET_PREFIX;
 
 /// The argument that stands for standard input.
 const STDIN: &str = "-";

@@ -4,7 +4,7 @@ use super::{Resource, create, get, given, list, or_dash, update};
 use crate::cli::args;
 use crate::cli::output::{Failure, Format, number};
 use tollgate_api::catalog::{Amount, License, LicensePatch, NewLicense};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 /// Runs the command.
 ///

@@ -2,7 +2,7 @@
 
 use crate::cli::output::{number, table};
 use tollgate_api::statements::{Adjustment, MeterUsage, Statement, StatementStatus};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 const AMOUNTS: [&str; 5] = ["units", "included", "credits", "grace", "overage"];
 

@@ -4,7 +4,7 @@
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tollgate_api::statements::{Adjustment, AdjustmentKind, Closing, Statement};
-use tollgate_core::hex;
+use tollgate_core::base::hex;
 use tollgate_core::ledger::billing::statement::{self as stored, HASH_PREFIX, Line};
 use tollgate_core::protocol::billing::Part;
 

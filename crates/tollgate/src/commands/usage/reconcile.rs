@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use tollgate_api::statements::{AdjustmentKind, Statement, StatementPage};
 use tollgate_api::usage::{LicenseTotals, LicenseTotalsPage, UsageRecord, UsageRecordPage};
-use tollgate_core::audit::AuditEntry;
+use tollgate_core::protocol::audit::AuditEntry;
 
 /// How long before its period a statement can have received late usage, after an early close.
 const LATE_USAGE_LEAD_MS: u64 = 62 * 24 * 3_600_000;

@@ -3,7 +3,7 @@
 use crate::loopback::{ANY, Certificates, meet, soon};
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_wire::certs::{Authority, Validity};
 use tollgate_wire::identity::{PeerIdentity, Role, any_node_server_name};
 use tollgate_wire::quic::{AcceptError, DialError, Endpoint, Protocol};

@@ -2,7 +2,7 @@
 
 use crate::loopback::{ANY, Certificates, DEADLINE, accept_framed, soon};
 use tokio::io::AsyncWriteExt;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_wire::frame::{Class, FrameReadError};
 use tollgate_wire::identity::Role;
 use tollgate_wire::quic::{CloseCode, DialError, Dialer, Endpoint, Protocol};

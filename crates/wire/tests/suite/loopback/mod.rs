@@ -13,7 +13,7 @@ use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tempfile::TempDir;
-use tollgate_core::ids::NodeId;
+use tollgate_core::base::ids::NodeId;
 use tollgate_wire::certs::{Authority, Validity};
 use tollgate_wire::frame::{Class, FrameReadError};
 use tollgate_wire::identity::Role;

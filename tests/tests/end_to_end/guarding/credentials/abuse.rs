@@ -7,10 +7,10 @@ use crate::process::{Exit, get, post, run, until};
 use crate::quota::credential_with_quota;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use tollgate_core::account::Environment;
-use tollgate_core::credential::{RANDOM_BYTES, compose};
-use tollgate_core::ids::Slot;
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential::{RANDOM_BYTES, compose};
 
 const HOUR_MS: u64 = 3_600_000;
 

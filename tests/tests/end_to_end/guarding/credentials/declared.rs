@@ -5,7 +5,7 @@
 use crate::guarding::setup::Setup;
 use crate::process::{DEADLINE, Exit, Said, run, until};
 use serde_json::json;
-use tollgate_core::identity::Verifier;
+use tollgate_core::model::identity::Verifier;
 use tollgate_edge::{Edge, EdgeConfig, Identity, Reason, Request};
 
 const CATALOG: &str = r#"

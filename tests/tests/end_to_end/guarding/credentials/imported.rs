@@ -4,8 +4,8 @@ use crate::guarding::client::Connection;
 use crate::guarding::setup::Setup;
 use crate::process::{Exit, Said, run_with_input, until};
 use serde_json::{Value, json};
-use tollgate_core::hex;
-use tollgate_core::identity::Lookup;
+use tollgate_core::base::hex;
+use tollgate_core::model::identity::Lookup;
 
 const CATALOG: &str = r#"
 [[plan]]

@@ -4,7 +4,7 @@ use super::{Setup, ask, call, has, is_refused, license, licenses};
 use crate::process::{get, until};
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
-use tollgate_core::time::LedgerTime;
+use tollgate_core::base::time::LedgerTime;
 
 const CATALOG: &str = r#"
 route = [

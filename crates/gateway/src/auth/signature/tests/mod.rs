@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use ring::hmac;
 use sfv::ItemSerializer;
-use tollgate_core::identity::SignatureAlgorithm;
+use tollgate_core::model::identity::SignatureAlgorithm;
 
 const NOW: i64 = 1_800_000_000;
 const SECRET: &str = "a shared secret that no refusal may show";

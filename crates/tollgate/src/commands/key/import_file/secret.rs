@@ -7,9 +7,9 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
-use tollgate_core::identity::{IMPORTED_KEY_BYTES_MAX, Lookup};
-use tollgate_core::key_details::SHARED_SECRET_PREFIX;
-use tollgate_core::{credential, hex};
+use tollgate_core::model::identity::{IMPORTED_KEY_BYTES_MAX, Lookup};
+use tollgate_core::model::key_details::SHARED_SECRET_PREFIX;
+use tollgate_core::{base::hex, model::credential};
 
 /// A key with fewer characters needs `--allow-short-keys`.
 const KEY_BYTES_MIN: usize = 12;

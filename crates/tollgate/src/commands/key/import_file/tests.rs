@@ -4,8 +4,8 @@ use super::*;
 use crate::cli::args::DateOrder;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
-use tollgate_core::hex;
-use tollgate_core::identity::Lookup;
+use tollgate_core::base::hex;
+use tollgate_core::model::identity::Lookup;
 
 /// Reads a file with short keys allowed, which keeps the examples brief.
 fn parse(bytes: &[u8]) -> Result<Vec<Row>, Vec<String>> {

@@ -10,7 +10,7 @@ use crate::tools;
 use serde_json::{Value, json};
 use std::fs;
 use std::time::Instant;
-use tollgate_core::identity::JWT_ALGORITHMS;
+use tollgate_core::model::identity::JWT_ALGORITHMS;
 use tollgate_gateway::OAuthConfig;
 
 const VERIFIED: &str = r#"tollgate_oauth_tokens_total{result="verified"}"#;
