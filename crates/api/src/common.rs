@@ -20,17 +20,6 @@ pub struct Problem {
     pub problems: Vec<String>,
 }
 
-/// Whether a key is for production or for tests. Their usage is counted separately.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Environment {
-    /// Production.
-    #[default]
-    Live,
-    /// Tests.
-    Test,
-}
-
 /// The body of a change that needs nothing but a reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -102,7 +91,4 @@ macro_rules! page {
     };
 }
 pub(crate) use page;
-
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
+pub(crate) use tollgate_core::base::tagged::is_default;

@@ -1,9 +1,12 @@
 //! Accounts, usage totals, credits, seats, events and the audit log.
 
-use crate::common::{Environment, is_default, page};
+use crate::common::{is_default, page};
+use crate::schema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use tollgate_core::model::account::Environment;
+use tollgate_core::protocol::audit::Action;
 use utoipa::{IntoParams, ToSchema};
 
 /// The count of one quota, for one subject and one window.
@@ -69,6 +72,7 @@ pub struct UsageTotal {
     /// The license's customer.
     pub customer: Option<String>,
     /// The environment.
+    #[schema(value_type = schema::Environment)]
     pub environment: Environment,
     /// The meter.
     pub meter: String,
@@ -150,6 +154,7 @@ pub struct Seat {
     /// The license.
     pub license: String,
     /// The environment.
+    #[schema(value_type = schema::Environment)]
     pub environment: Environment,
     /// The user.
     pub user: String,
@@ -176,6 +181,7 @@ pub struct SeatChange {
     pub user: String,
     /// The environment. The default is `live`.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(value_type = Option<schema::Environment>)]
     pub environment: Option<Environment>,
     /// The reason for the audit log. It may be sent in `X-Tollgate-Reason` instead.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -192,6 +198,7 @@ pub struct SeatChanged {
     /// The license.
     pub license: String,
     /// The environment.
+    #[schema(value_type = schema::Environment)]
     pub environment: Environment,
     /// The user.
     pub user: String,
@@ -288,7 +295,8 @@ pub struct AuditEntry {
     /// Who made it.
     pub principal: String,
     /// What was done, such as `create` or `revoke`.
-    pub action: String,
+    #[schema(value_type = schema::AuditAction)]
+    pub action: Action,
     /// The record, such as `customer/acme`.
     pub resource: String,
     /// Why it was made.

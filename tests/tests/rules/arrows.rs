@@ -19,7 +19,7 @@ use serde_json::Value;
 
 /// Each workspace package and the workspace packages that may be below it, at any depth.
 const MAY_BE_BELOW: &[(&str, &[&str])] = &[
-    ("tollgate-api", &[]),
+    ("tollgate-api", &["tollgate-core"]),
     ("tollgate-core", &[]),
     ("tollgate-counters", &[]),
     ("tollgate-ports", &[]),

@@ -1,12 +1,12 @@
 //! The requests and the responses of `POST /apply` and `POST /apply/step`.
+//!
+//! The values of a file stay untyped here, so that validation can report every mistake.
 
-use super::{
-    AnonymousEntry, CustomerEntry, IdentityProviderEntry, KeyEntry, LicenseEntry, MeterEntry,
-    OauthClientEntry, PlanEntry, RouteEntry, SigningKeyEntry,
-};
+use super::CatalogFile;
 use crate::common::is_default;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tollgate_core::catalog::file;
 use utoipa::{IntoParams, ToSchema};
 
 /// A catalog file to apply.
@@ -14,46 +14,11 @@ use utoipa::{IntoParams, ToSchema};
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
     /// The file.
-    pub file: CatalogFile,
+    #[schema(value_type = CatalogFile)]
+    pub file: file::CatalogFile,
     /// The reason for the audit log. It may be sent in `X-Tollgate-Reason` instead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reason: Option<String>,
-}
-
-/// A catalog file as JSON. The other spellings of values that files allow are accepted too.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct CatalogFile {
-    /// Meters.
-    #[serde(skip_serializing_if = "is_default")]
-    pub meter: Vec<MeterEntry>,
-    /// Routes, which replace all routes of the catalog.
-    #[serde(skip_serializing_if = "is_default")]
-    pub route: Option<Vec<RouteEntry>>,
-    /// Plans.
-    #[serde(skip_serializing_if = "is_default")]
-    pub plan: Vec<PlanEntry>,
-    /// Customers.
-    #[serde(skip_serializing_if = "is_default")]
-    pub customer: Vec<CustomerEntry>,
-    /// Licenses.
-    #[serde(skip_serializing_if = "is_default")]
-    pub license: Vec<LicenseEntry>,
-    /// Keys.
-    #[serde(skip_serializing_if = "is_default")]
-    pub key: Vec<KeyEntry>,
-    /// Identity providers.
-    #[serde(skip_serializing_if = "is_default")]
-    pub identity_provider: Vec<IdentityProviderEntry>,
-    /// OAuth clients.
-    #[serde(skip_serializing_if = "is_default")]
-    pub oauth_client: Vec<OauthClientEntry>,
-    /// Signing keys.
-    #[serde(skip_serializing_if = "is_default")]
-    pub signing_key: Vec<SigningKeyEntry>,
-    /// The caller of requests without a credential.
-    #[serde(skip_serializing_if = "is_default")]
-    pub anonymous: Option<AnonymousEntry>,
 }
 
 /// What a file changed, or would change.
@@ -108,11 +73,13 @@ pub struct StepQuery {
 #[serde(deny_unknown_fields)]
 pub struct StepRequest {
     /// The records of this step.
-    pub file: CatalogFile,
+    #[schema(value_type = CatalogFile)]
+    pub file: file::CatalogFile,
     /// For a dry run: records that earlier steps will have written, and that this step refers to.
     /// They are not part of the diff. A real step ignores them.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub earlier: CatalogFile,
+    #[schema(value_type = CatalogFile)]
+    pub earlier: file::CatalogFile,
     /// The reason for the audit log. It may be sent in `X-Tollgate-Reason` instead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reason: Option<String>,

@@ -1,10 +1,12 @@
 //! Keys, and the callers that are counted under a key without presenting one.
 
 use super::requests::present;
-use crate::common::{Environment, is_default, page};
+use crate::common::{is_default, page};
+use crate::schema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::BTreeMap;
+use tollgate_core::catalog::file::{ImportedKeyEntry, field::Field};
+use tollgate_core::model::account::Environment;
 use utoipa::ToSchema;
 
 /// A key. Its secret is never shown here.
@@ -32,6 +34,7 @@ pub struct Key {
     /// The license's customer.
     pub customer: Option<String>,
     /// Its environment.
+    #[schema(value_type = schema::Environment)]
     pub environment: Environment,
     /// True if it was revoked.
     pub revoked: bool,
@@ -91,37 +94,6 @@ pub struct SecretValidity {
     pub valid_until_ms: Option<u64>,
 }
 
-/// A key in a catalog file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct KeyEntry {
-    /// Its public id.
-    pub id: String,
-    /// The license.
-    pub license: String,
-    /// Its environment. The default is `live`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub environment: Option<Environment>,
-    /// The SHA-256 of its secret in hexadecimal, if the key is new.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub secret_sha256: Option<String>,
-    /// Its name for people.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub name: Option<String>,
-    /// Your own data about it.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub metadata: Option<BTreeMap<String, String>>,
-    /// The scopes of its plan that it has.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub scopes: Option<Vec<String>>,
-    /// When it stops working, as a date or a time.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub expires: Option<String>,
-    /// The addresses and networks that may use it.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub allow_ip: Option<Vec<String>>,
-}
-
 /// A key to generate.
 // The restrictions are untyped here, so that the catalog file's validation reports all their
 // mistakes at once.
@@ -133,6 +105,7 @@ pub struct NewKey {
     pub license: String,
     /// Its environment. The default is `live`.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(value_type = Option<schema::Environment>)]
     pub environment: Option<Environment>,
     /// Its name for people: one line of at most 255 bytes.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -143,15 +116,15 @@ pub struct NewKey {
     /// The scopes of its plan that it has. By default it has all.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(value_type = Option<Vec<String>>)]
-    pub scopes: Option<Value>,
+    pub scopes: Option<Field>,
     /// When it stops working: a duration such as `90d`, a date or a time.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(value_type = Option<String>)]
-    pub expires: Option<Value>,
+    pub expires: Option<Field>,
     /// The addresses and networks that may use it.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(value_type = Option<Vec<String>>)]
-    pub allow_ip: Option<Value>,
+    pub allow_ip: Option<Field>,
     /// `hmac-sha256` creates a shared secret for signed requests instead of a bearer key.
     #[serde(default, skip_serializing_if = "is_default")]
     pub signing: Option<String>,
@@ -260,7 +233,8 @@ pub struct KeyChanged {
 #[serde(deny_unknown_fields)]
 pub struct ImportKeys {
     /// At most 1,000 keys.
-    pub keys: Vec<ImportedKey>,
+    #[schema(value_type = Vec<ImportedKey>)]
+    pub keys: Vec<ImportedKeyEntry>,
     /// The reason for the audit log. It may be sent in `X-Tollgate-Reason` instead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reason: Option<String>,

@@ -2,8 +2,14 @@
 
 use super::PlanEntry;
 use crate::common::{is_default, page};
+use crate::schema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use tollgate_core::catalog::file;
+use tollgate_core::model::account::{Per, Window};
+use tollgate_core::model::catalog::{LicenseStatus, OnSwitch, OnUnavailable, Overage};
+use tollgate_core::model::routes::{ChargeOn, Measure};
+use tollgate_core::model::terms::AfterCrash;
 use utoipa::{IntoParams, ToSchema};
 
 /// A customer, who pays for one or more licenses.
@@ -66,9 +72,11 @@ pub struct SwitchedWindow {
     /// The name of the limit.
     pub name: String,
     /// Whom the limit counts for.
-    pub per: String,
+    #[schema(value_type = schema::Per)]
+    pub per: Per,
     /// The kind of window.
-    pub window: String,
+    #[schema(value_type = String)]
+    pub window: Window,
     /// When the present count began.
     pub start: u64,
     /// When the window ends.
@@ -110,7 +118,8 @@ pub struct License {
     /// The version of the plan that it is pinned to. Null follows the newest.
     pub version: Option<u32>,
     /// `active`, `trialing`, `past_due`, `suspended` or `cancelled`.
-    pub status: String,
+    #[schema(value_type = schema::LicenseStatus)]
+    pub status: LicenseStatus,
     /// Its own calendar, where that differs from the customer's.
     pub calendar: Calendar,
     /// When its calendar last changed.
@@ -118,7 +127,8 @@ pub struct License {
     /// When the customer's calendar had last changed, as of the license's last change.
     pub customer_changed: CalendarChanges,
     /// What its last change of plan did to open windows: `keep`, `prorate` or `reset`.
-    pub on_switch: String,
+    #[schema(value_type = schema::OnSwitch)]
+    pub on_switch: OnSwitch,
     /// The plans that it was on before.
     pub former_plans: Vec<FormerPlan>,
     /// The windows that a change of plan prorated or reset.
@@ -200,7 +210,8 @@ pub struct Plan {
     pub terms: PlanTerms,
     /// The same plan with the fields of a request, ready to be edited. Listings leave it out.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub definition: Option<PlanEntry>,
+    #[schema(value_type = Option<PlanEntry>)]
+    pub definition: Option<file::PlanEntry>,
 }
 
 /// A limit of a plan.
@@ -211,11 +222,13 @@ pub struct Limit {
     /// The meter that it counts.
     pub meter: String,
     /// Whom it counts for: `customer`, `license`, `key`, `user`, `ip` or `attribute`.
-    pub per: String,
+    #[schema(value_type = schema::Per)]
+    pub per: Per,
     /// What it allows.
     pub allowance: Allowance,
     /// What edges do while no node answers: `deny`, `emergency` or `allow`.
-    pub on_unavailable: String,
+    #[schema(value_type = schema::OnUnavailable)]
+    pub on_unavailable: OnUnavailable,
 }
 
 /// What a limit allows.
@@ -236,9 +249,11 @@ pub struct Quota {
     /// The units.
     pub units: u64,
     /// The window, such as `day` or `billing_period`.
-    pub window: String,
+    #[schema(value_type = String)]
+    pub window: Window,
     /// What happens when the units are used up: `reject`, `bill`, `grace` or `throttle`.
-    pub overage: String,
+    #[schema(value_type = schema::Overage)]
+    pub overage: Overage,
 }
 
 /// The further terms of a plan. Fields that have their default are left out.
@@ -302,7 +317,8 @@ pub struct LimitTerms {
     pub shadow: bool,
     /// `refund` if the units that a crash lost are given back.
     #[serde(skip_serializing_if = "is_default")]
-    pub after_crash: Option<String>,
+    #[schema(value_type = schema::AfterCrash)]
+    pub after_crash: AfterCrash,
 }
 
 /// Something that is counted.
@@ -340,10 +356,12 @@ pub struct Route {
     pub reserve: BTreeMap<String, u64>,
     /// Where the real usage is read afterwards, by meter.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub measure: BTreeMap<String, String>,
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub measure: BTreeMap<String, Measure>,
     /// `success` if only successful requests are charged.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub charge_on: Option<String>,
+    #[schema(value_type = schema::ChargeOn)]
+    pub charge_on: ChargeOn,
 }
 
 /// An OAuth authorization server whose access tokens are accepted.

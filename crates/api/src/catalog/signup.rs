@@ -1,9 +1,11 @@
 //! The request and the response of `POST /signups`.
 
 use super::{Customer, CustomerEntry, Key, License, OverrideEntry};
-use crate::common::{Environment, is_default};
+use crate::common::is_default;
+use crate::schema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use tollgate_core::model::account::Environment;
 use utoipa::ToSchema;
 
 /// A new customer with a license and a key. Either all three are created, or none.
@@ -54,6 +56,7 @@ pub struct SignupLicense {
 pub struct SignupKey {
     /// Its environment. The default is `live`.
     #[serde(skip_serializing_if = "is_default")]
+    #[schema(value_type = Option<schema::Environment>)]
     pub environment: Option<Environment>,
     /// Its name for people.
     #[serde(skip_serializing_if = "is_default")]

@@ -2,10 +2,9 @@
 //! that apply to it. The catalog builds it, and edges cache it to answer checks locally.
 
 use crate::base::time::LedgerTime;
-use crate::model::account::{AccountId, Environment, Name, Per};
+use crate::model::account::{AccountId, Environment, Name};
 use crate::model::calendar::Calendar;
-use crate::model::catalog::{Allowance, LIMITS_PER_PLAN_MAX, OnUnavailable};
-use crate::model::terms::{CallerTerms, PlanTerms, REQUESTS};
+use crate::model::catalog::{Allowance, OnUnavailable};
 use serde::{Deserialize, Serialize};
 
 /// What an edge needs to know of a caller to decide alone.
@@ -77,41 +76,6 @@ impl PrincipalLimit {
 }
 
 impl Principal {
-    /// True if an edge of protocol 1 enforces everything about this caller without its terms.
-    #[must_use]
-    pub fn fits_protocol_1(&self, terms: &CallerTerms) -> bool {
-        let fits = |limit: &PrincipalLimit| {
-            let is_quota = limit.allowance.quota().is_some();
-            limit.meter.as_str() == REQUESTS
-                && !(is_quota && limit.account.unnamed() == Some(Per::Ip))
-        };
-        // The other terms only improve what an edge reports. `valid_until` enforces every expiry.
-        terms.plan == PlanTerms::default()
-            && self.edge_protocol_needed() == 1
-            && terms.allow_ip.is_empty()
-            && terms.credited.is_empty()
-            && (1..=LIMITS_PER_PLAN_MAX).contains(&self.limits.len())
-            && self.limits.iter().all(fits)
-    }
-
-    /// The oldest edge protocol that can decode this principal and computes the same windows as the
-    /// nodes. A node must not send the principal to an older edge.
-    #[must_use]
-    pub fn edge_protocol_needed(&self) -> u16 {
-        let needs_2 = |limit: &PrincipalLimit| {
-            let calendar = limit.calendar.as_ref();
-            limit.allowance.window().needs_version_2()
-                || limit.allowance.is_high_rate()
-                || calendar.is_some_and(|calendar| calendar.zone.is_extended())
-        };
-        // The constants in `protocol::version` belong to a higher layer.
-        if self.limits.iter().any(needs_2) {
-            2
-        } else {
-            1
-        }
-    }
-
     /// The first moment at which this is no longer so: a limit counts in another window, or the
     /// secret has ended.
     #[must_use]

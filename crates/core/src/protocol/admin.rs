@@ -23,12 +23,9 @@ use crate::protocol::billing::BillingChange;
 use crate::protocol::credentials::KeyChange;
 use crate::protocol::credit::NewCredit;
 use crate::protocol::delivery::DestinationChange;
-use crate::protocol::item::{RestrictedKey, TaggedItem, is_status_of_version_1};
+use crate::protocol::item::{RestrictedKey, TaggedItem};
 use crate::protocol::resources::Guard;
 use crate::protocol::seats::SeatId;
-use crate::protocol::version::{
-    CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_4, CLUSTER_VERSION_FIRST,
-};
 use serde::{Deserialize, Serialize};
 use std::hash::Hash;
 use std::sync::Arc;
@@ -180,38 +177,6 @@ pub enum Change {
 impl From<KeyChange> for Change {
     fn from(change: KeyChange) -> Self {
         Self::Keys(Box::new(Tagged(change)))
-    }
-}
-
-impl Change {
-    /// The lowest cluster version at which this change may enter the log, and the part of the
-    /// change that needs it.
-    #[must_use]
-    pub fn cluster_version_needed(&self) -> (u32, String) {
-        let items = match self {
-            Self::Apply { items } | Self::Stage { items, .. } => &items[..],
-            Self::Access(change) if matches!(change.0, AccessChange::NoteBackup { .. }) => {
-                return (CLUSTER_VERSION_4, "backup".to_owned());
-            }
-            Self::Access(_) => return (CLUSTER_VERSION_3, "tokens and approvals".to_owned()),
-            Self::Billing(_) => return (CLUSTER_VERSION_3, "billing".to_owned()),
-            Self::Destination(change) => return (CLUSTER_VERSION_3, change.id.kind.to_string()),
-            Self::AddCredit(_) => return (CLUSTER_VERSION_2, "credit".to_owned()),
-            Self::SetLicenseStatus { status, .. } if !is_status_of_version_1(*status) => {
-                return (CLUSTER_VERSION_2, "status".to_owned());
-            }
-            Self::CreateRestrictedKey(_) => {
-                return (CLUSTER_VERSION_2, "scopes, expires or allow_ip".to_owned());
-            }
-            Self::AssignSeat(_) | Self::ReleaseSeat(_) => {
-                return (CLUSTER_VERSION_2, "seat".to_owned());
-            }
-            Self::Keys(_) => return (CLUSTER_VERSION_2, "key".to_owned()),
-            _ => &[],
-        };
-        let newer = items.iter().filter_map(Item::cluster_version_needed);
-        let newest = newer.min_by_key(|(version, _)| std::cmp::Reverse(*version));
-        newest.unwrap_or((CLUSTER_VERSION_FIRST, String::new()))
     }
 }
 

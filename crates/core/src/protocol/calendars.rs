@@ -1,8 +1,7 @@
-//! The windows and time zones that the items of a catalog file state.
+//! The time zones that the items of a catalog file state.
 
 use super::admin::Item;
 use super::item::{ItemView, LicenseView, TaggedItem};
-use super::version::CLUSTER_VERSION_2;
 use crate::model::calendar::{Zone, ZoneRule};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,23 +29,6 @@ impl Item {
             },
             Self::Plan { .. } | Self::Key { .. } => None,
         }
-    }
-
-    /// The cluster version that a window or time zone of this item needs and the path of that
-    /// field, unless the first version will do.
-    pub(super) fn calendar_version_needed(&self) -> Option<(u32, String)> {
-        let is_extended = self.time_zone().is_some_and(|zone| zone.rule.is_extended());
-        let field = match self {
-            Self::Plan { id, limits } => {
-                let mut limits = limits.iter();
-                let limit = limits.find(|limit| limit.allowance.window().needs_version_2())?;
-                format!("plan[{id}].limit[{}].window", limit.name)
-            }
-            Self::Customer { id, .. } if is_extended => format!("customer[{id}].time_zone"),
-            Self::License { id, .. } if is_extended => format!("license[{id}].time_zone"),
-            _ => return None,
-        };
-        Some((CLUSTER_VERSION_2, field))
     }
 }
 

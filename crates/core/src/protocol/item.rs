@@ -3,19 +3,16 @@
 //! [`ItemView`] lets other code read an [`Item`] without regard to its encoding.
 
 use crate::base::tagged::{Tagged, is_default};
-use crate::model::account::{Environment, Name, Per};
+use crate::model::account::{Environment, Name};
 use crate::model::calendar::StatedCalendar;
-use crate::model::catalog::{
-    Allowance, LIMITS_PER_PLAN_MAX, LicenseStatus, Limit, OnSwitch, Overage, SecretMac,
-};
+use crate::model::catalog::{LIMITS_PER_PLAN_MAX, LicenseStatus, Limit, OnSwitch, SecretMac};
 use crate::model::problem::Problem;
-use crate::model::rate::BURST_MAX;
 use crate::model::routes::Route;
-use crate::model::terms::{ITEM_BYTES_MAX, KeyTerms, LicenseTerms, Meter, PlanTerms, REQUESTS};
+use crate::model::terms::{ITEM_BYTES_MAX, KeyTerms, LicenseTerms, Meter, PlanTerms};
 use crate::protocol::admin::Item;
 use crate::protocol::credentials::CredentialItem;
+use crate::protocol::needs::is_accepted_at_version_1;
 use crate::protocol::resources::ResourceItem;
-use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_3};
 use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 
@@ -203,15 +200,9 @@ impl PlanView<'_> {
     #[must_use]
     pub fn to_item(self) -> Item {
         let (id, limits) = (self.id.clone(), self.limits.to_vec());
-        let is_accepted = |limit: &Limit| {
-            is_readable_at_version_1(limit)
-                && !limit.allowance.is_high_rate()
-                && (limit.per != Per::Ip || limit.allowance.quota().is_none())
-                && limit.meter.as_str() == REQUESTS
-        };
         if is_default(self.terms)
             && (1..=LIMITS_PER_PLAN_MAX).contains(&limits.len())
-            && limits.iter().all(is_accepted)
+            && limits.iter().all(is_accepted_at_version_1)
         {
             return Item::Plan { id, limits };
         }
@@ -335,26 +326,6 @@ impl Item {
             )
         })
     }
-
-    /// The cluster version that this item needs and the item's name, unless the first one will do.
-    ///
-    /// An [`Item::Plan`] that version 1 can read but rejects, such as one without limits, needs no
-    /// newer version: old logs may contain it, and the ledger must still give the old reply.
-    /// [`PlanView::to_item`] gives such a plan the tagged encoding.
-    #[must_use]
-    pub fn cluster_version_needed(&self) -> Option<(u32, String)> {
-        if let ItemView::Resource(item) = self.view() {
-            return Some((CLUSTER_VERSION_3, item.field()));
-        }
-        let is_readable = match self {
-            Self::Plan { limits, .. } => limits.iter().all(is_readable_at_version_1),
-            Self::License { status, .. } => status.is_none_or(is_status_of_version_1),
-            Self::Customer { .. } | Self::Key { .. } => true,
-            Self::Tagged(_) => false,
-        };
-        let needed = (!is_readable).then(|| (CLUSTER_VERSION_2, self.view().field()));
-        needed.or_else(|| self.calendar_version_needed())
-    }
 }
 
 impl TaggedItem {
@@ -400,21 +371,4 @@ impl TaggedItem {
             Self::Resource(item) => ItemView::Resource(item),
         }
     }
-}
-
-/// True if a build that knows only cluster version 1 can decode this limit.
-fn is_readable_at_version_1(limit: &Limit) -> bool {
-    let quota = limit.allowance.quota();
-    // A burst above the old bound can be decoded, and gets the old reply.
-    let is_too_fast =
-        matches!(limit.allowance, Allowance::Rate(pace) if pace.rate.units_per_hour() > BURST_MAX);
-    limit.per != Per::Attribute
-        && !is_too_fast
-        && quota.is_none_or(|quota| quota.overage == Overage::Reject)
-}
-
-/// True if a build that knows only cluster version 1 can decode this status.
-pub(super) fn is_status_of_version_1(status: LicenseStatus) -> bool {
-    use LicenseStatus::{Active, Cancelled, Suspended};
-    matches!(status, Active | Suspended | Cancelled)
 }

@@ -16,6 +16,7 @@ pub mod estimates;
 pub mod item;
 pub mod losses;
 pub mod message;
+pub mod needs;
 pub mod report_date;
 pub mod resources;
 pub mod seats;

@@ -15,7 +15,6 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Query, State};
 use axum::http::HeaderMap;
-use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 use tollgate_api::catalog::{
@@ -34,26 +33,6 @@ const COPIED_AT_ONCE: usize = 256;
 /// How often a dry run begins anew because the catalog changed meanwhile.
 const TRIALS_MAX: usize = 5;
 
-/// An [`ApplyRequest`] whose values are not yet typed, so that validation can report every mistake.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Apply {
-    file: CatalogFile,
-    #[serde(default)]
-    reason: Option<String>,
-}
-
-/// A [`StepRequest`] whose values are not yet typed.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Step {
-    file: CatalogFile,
-    #[serde(default)]
-    earlier: CatalogFile,
-    #[serde(default)]
-    reason: Option<String>,
-}
-
 /// Apply a catalog file
 ///
 /// Creates or updates the records that the file names, either all of them or none.
@@ -68,7 +47,7 @@ pub(super) async fn apply(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Changed<Applied>, Problem> {
-    let request: Apply = read(body).await?;
+    let request: ApplyRequest = read(body).await?;
     // A dry run leaves no audit entry, so it needs no reason.
     let unneeded = query.dry_run.then(|| "a dry run".to_owned());
     let about = About::new(&caller, &headers, request.reason.or(unneeded))?;
@@ -102,7 +81,7 @@ pub(super) async fn step(
         .await
         .map_err(|_| problem::too_large(STEP_BYTES_MAX))?;
     let (earlier, checked, reason) = off_runtime(move || {
-        let step: Step = parse(&bytes)?;
+        let step: StepRequest = parse(&bytes)?;
         Ok::<_, Problem>((validate(&step.earlier)?, validate(&step.file)?, step.reason))
     })
     .await??;

@@ -1,7 +1,7 @@
 //! `GET /audit`, which lists the audit log from the disk and, for the newest entries, from memory.
 
 use super::AdminState;
-use super::listings::{convert, page_limit};
+use super::listings::page_limit;
 use super::problem::{self, Problem};
 use crate::machine::decode_audit;
 use axum::Json;
@@ -10,6 +10,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use tollgate_api::common::NumberedPaging;
 use tollgate_api::ledger::AuditPage;
+use tollgate_api::stored::Show;
 use tollgate_core::protocol::audit::AuditEntry;
 
 /// An audit page ends with the entry that brings it to this size. A typical entry has a few hundred
@@ -77,7 +78,7 @@ pub(super) async fn audit(
         ));
     }
     Ok(Json(AuditPage {
-        entries: convert(&entries)?,
+        entries: entries.show(),
         next: more.then_some(last),
         newest,
     }))

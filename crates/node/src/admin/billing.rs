@@ -2,7 +2,7 @@
 
 use super::AdminState;
 use super::changes::{About, judged, name, read, submit};
-use super::listings::{SLICE_ROWS, convert, page, page_limit};
+use super::listings::{SLICE_ROWS, page, page_limit};
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use axum::Json;
@@ -11,6 +11,7 @@ use axum::extract::{Extension, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, ByLicense, NumberedPaging};
 use tollgate_api::ledger::{self as api, AddCredit, CreditAdded, CreditPage, EventPage};
@@ -156,7 +157,7 @@ pub(super) async fn events(
     let rows = page(&state, page_limit(query.limit)?, Some(query.after), read).await;
     let ((events, next), ledger) = (rows, state.ledger.read());
     Ok(Json(EventPage {
-        events: convert(&events)?,
+        events,
         next: next.map(|number| number.to_string()),
         oldest: ledger.events_after(0).next().map(|(number, _)| number),
         newest: ledger.newest_event(),
@@ -164,15 +165,26 @@ pub(super) async fn events(
 }
 
 /// An event as `GET /events` and webhooks show it.
-pub(crate) fn event_row(number: u64, event: &Event) -> Value {
-    let mut row = json!(event.kind);
-    row["number"] = json!(number);
-    row["time_ms"] = json!(event.time);
-    if let Some(parts) = event.kind.account().map(AccountId::parts) {
-        row["environment"] = json!(parts.environment);
-        row["customer"] = json!(parts.customer);
-        row["license"] = json!(parts.license);
-        row["limit"] = json!(parts.limit);
+pub(crate) fn event_row(number: u64, Event { time, kind }: &Event) -> api::Event {
+    // The API has no types for the details, which differ for each kind of event.
+    let mut details = match json!(kind) {
+        Value::Object(fields) => BTreeMap::from_iter(fields),
+        _ => BTreeMap::new(),
+    };
+    if let Some(parts) = kind.account().map(AccountId::parts) {
+        let owner = [
+            ("environment", json!(parts.environment)),
+            ("customer", json!(parts.customer)),
+            ("license", json!(parts.license)),
+            ("limit", json!(parts.limit)),
+        ];
+        details.extend(owner.map(|(field, value)| (field.to_owned(), value)));
     }
-    row
+    let kind = details.remove("type").unwrap_or_default();
+    api::Event {
+        number,
+        time_ms: time.0,
+        kind: kind.as_str().unwrap_or_default().to_owned(),
+        details,
+    }
 }

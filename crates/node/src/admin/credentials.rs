@@ -9,7 +9,6 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use serde::Deserialize;
 use std::sync::Arc;
 use tollgate_api::catalog::{CreatedKey, FindKey, FoundKey, ImportKeys, KeyChanged, KeysImported};
 use tollgate_api::common::{DryRun, ReasonOnly};
@@ -83,15 +82,6 @@ pub(super) async fn find_imported(
     }))
 }
 
-/// An [`ImportKeys`] in the form that the catalog validates.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Import {
-    keys: Vec<ImportedKeyEntry>,
-    #[serde(default)]
-    reason: Option<String>,
-}
-
 /// Import keys of another system
 ///
 /// Validates all keys of the request, and then stores those that are new. A failure may leave some
@@ -107,7 +97,7 @@ pub(super) async fn import(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Changed<KeysImported>, Problem> {
-    let request: Import = read(body).await?;
+    let request: ImportKeys = read(body).await?;
     let unneeded = query.dry_run.then(|| "a dry run".to_owned());
     let about = About::new(&caller, &headers, request.reason.or(unneeded))?;
     let keys = stored_form(&state, &request.keys)?;

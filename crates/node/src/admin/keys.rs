@@ -5,7 +5,6 @@ use super::changes::{
     About, Changed, external_id, find, judged, name, pepper, random, read, submit,
     submit_with_secret,
 };
-use super::listings::{convert, stored_environment};
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use super::{AdminState, BODY_BYTES_MAX, credentials, resources};
@@ -21,7 +20,7 @@ use tollgate_core::base::tagged::{Tagged, is_default};
 use tollgate_core::catalog::file::{Expiry, KeyEntry};
 use tollgate_core::catalog::{Catalog, OVERLAP_MS_MAX};
 use tollgate_core::ledger::admin::{AdminReply, Change, RestrictedKey};
-use tollgate_core::model::account::Name;
+use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::credential;
 use tollgate_core::model::identity::SignatureAlgorithm;
 use tollgate_core::model::key_details::SHARED_SECRET_PREFIX;
@@ -55,9 +54,9 @@ pub(super) async fn create_key(
         return Err(problem::field("signing", other, &expected));
     }
     let entry = KeyEntry {
-        scopes: convert(&request.scopes)?,
-        expires: convert(&request.expires)?,
-        allow_ip: convert(&request.allow_ip)?,
+        scopes: request.scopes.clone(),
+        expires: request.expires.clone(),
+        allow_ip: request.allow_ip.clone(),
         ..KeyEntry::default()
     };
     let (mut terms, expiry) = entry
@@ -69,7 +68,7 @@ pub(super) async fn create_key(
         Some(Expiry::AfterMs(ms)) => lifetime_ms = Some(ms),
         None => {}
     }
-    let environment = stored_environment(request.environment.unwrap_or_default());
+    let environment = request.environment.unwrap_or(Environment::Live);
     let customer = |catalog: &Catalog| {
         let known = catalog.license(license.as_str());
         known.map(|license| license.customer.clone())

@@ -1,5 +1,4 @@
-//! Reads the pages of listings from this node's replica, and converts stored records into the types
-//! of responses.
+//! Reads the pages of listings from this node's replica.
 //!
 //! Results come in pages. Each page has a `next` cursor to send as `after`, which is `null` on the
 //! last page. With a filter, an earlier page may hold fewer rows than requested, or none. Rows are
@@ -10,13 +9,9 @@
 use super::AdminState;
 use super::changes::{external_id, name};
 use super::problem::{self, Problem};
-use axum::Json;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use tollgate_api::common;
+use serde::Deserialize;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::account::Name;
 
 /// Rows read while the replica's lock is held: well below a millisecond.
 pub(super) const SLICE_ROWS: usize = 256;
@@ -108,37 +103,9 @@ pub(super) async fn page<K, T>(
     }
 }
 
-pub(super) fn answer<K: ToString>(
-    kind: &str,
-    (items, next): (Vec<Value>, Option<K>),
-) -> Json<Value> {
-    Json(json!({ kind: items, "next": next.map(|id| id.to_string()) }))
-}
-
-/// Splits a page whose rows could fail to convert into those rows and the text of its cursor.
+/// Gives the cursor of a page the form that a response has.
 pub(super) fn rows_and_cursor<K: ToString, T>(
-    (rows, next): (Vec<Result<T, Problem>>, Option<K>),
-) -> Result<(Vec<T>, Option<String>), Problem> {
-    let rows = rows.into_iter().collect::<Result<_, _>>()?;
-    Ok((rows, next.map(|id| id.to_string())))
-}
-
-/// Converts between a stored type and the API's type that has the same JSON.
-pub(super) fn convert<T: DeserializeOwned>(value: &impl Serialize) -> Result<T, Problem> {
-    let converted = serde_json::to_value(value).and_then(serde_json::from_value);
-    converted.map_err(|error| problem::internal(format!("cannot convert a record: {error}")))
-}
-
-pub(super) fn shown_environment(environment: Environment) -> common::Environment {
-    match environment {
-        Environment::Live => common::Environment::Live,
-        Environment::Test => common::Environment::Test,
-    }
-}
-
-pub(super) fn stored_environment(environment: common::Environment) -> Environment {
-    match environment {
-        common::Environment::Live => Environment::Live,
-        common::Environment::Test => Environment::Test,
-    }
+    (rows, next): (Vec<T>, Option<K>),
+) -> (Vec<T>, Option<String>) {
+    (rows, next.map(|id| id.to_string()))
 }

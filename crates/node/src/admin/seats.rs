@@ -2,7 +2,7 @@
 
 use super::AdminState;
 use super::changes::{About, external_id, judged, read, submit};
-use super::listings::{Page, SLICE_ROWS, page, shown_environment, stored_environment};
+use super::listings::{Page, SLICE_ROWS, page};
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use axum::Json;
@@ -64,7 +64,7 @@ fn row(ledger: &Ledger, id: &SeatId, seat: Seat, wanted: Option<&Name>) -> Optio
         .then(|| api::Seat {
             customer: customer.to_string(),
             license: id.license.to_string(),
-            environment: shown_environment(id.environment),
+            environment: id.environment,
             user: id.user.to_string(),
             assigned: seat.assigned,
             since_ms: seat.since.0,
@@ -118,7 +118,7 @@ async fn change_seat(
     })?;
     let id = SeatId {
         license: external_id("license", &request.license)?,
-        environment: stored_environment(request.environment.unwrap_or_default()),
+        environment: request.environment.unwrap_or(Environment::Live),
         user,
     };
     let command = about.command(change(Tagged(id.clone())));
@@ -127,7 +127,7 @@ async fn change_seat(
         revision: revision.to_string(),
         changed,
         license: id.license.to_string(),
-        environment: shown_environment(id.environment),
+        environment: id.environment,
         user: id.user.to_string(),
     };
     Ok((Extension(revision), Json(body)))

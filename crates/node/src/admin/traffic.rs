@@ -1,7 +1,7 @@
 //! Admin endpoints that show the edges and the checks that they have answered lately.
 
 use super::AdminState;
-use super::listings::{SLICE_ROWS, answer, page, page_limit};
+use super::listings::{SLICE_ROWS, page, page_limit, rows_and_cursor};
 use super::problem::{self, Problem};
 use super::routes::Routes;
 use crate::base::clock;
@@ -74,14 +74,14 @@ async fn edges(
     let service = state.serving.borrow().clone();
     let row = |id: SessionId, session: &Session| {
         let protocol = service.as_ref().and_then(|service| service.protocol_of(id));
-        json!(EdgeSession {
+        EdgeSession {
             name: session.identity.to_string(),
             session: id.0,
             connected: protocol.is_some(),
             protocol,
             reports: session.last_seq.0,
             last_report_ms: (session.last_seq.0 > 0).then_some(session.seen.0),
-        })
+        }
     };
     let read = |ledger: &Ledger, after: Option<&u64>| {
         let sessions = ledger.sessions_after(SessionId(after.copied().unwrap_or(0)));
@@ -90,5 +90,6 @@ async fn edges(
             .map(|(id, session)| (id.0, (!session.closed).then(|| row(id, session))))
             .collect()
     };
-    Ok(answer("edges", page(&state, limit, after, read).await))
+    let (edges, next) = rows_and_cursor(page(&state, limit, after, read).await);
+    Ok(Json(json!(EdgeList { edges, next })))
 }

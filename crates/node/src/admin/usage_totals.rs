@@ -1,7 +1,7 @@
 //! `GET /usage`, which sums the hourly usage that the ledger retains.
 
 use super::AdminState;
-use super::listings::{Page, SLICE_ROWS, shown_environment};
+use super::listings::{Page, SLICE_ROWS};
 use super::problem::{self, Problem};
 use axum::Json;
 use axum::extract::{Query, State};
@@ -173,7 +173,7 @@ fn usage_row(
     UsageTotal {
         license: license.to_string(),
         customer: customer.map(Name::to_string),
-        environment: shown_environment(*environment),
+        environment: *environment,
         meter: meter.to_string(),
         key: key.as_ref().map_or("other", Name::as_str).to_owned(),
         units,

@@ -32,7 +32,7 @@ pub(super) fn item(
     (number, event): (u64, &Event),
 ) -> Option<Item> {
     let data = event_row(number, event);
-    let kind = data["type"].as_str().unwrap_or_default();
+    let kind = data.kind.as_str();
     let wanted = settings.events.as_ref();
     let plan = if wanted.is_none_or(|types| types.is_empty() || types.contains(kind)) {
         let body = json!({ "type": kind, "timestamp": event.time.to_string(), "data": data });

@@ -11,7 +11,8 @@ use tollgate_core::model::identity::{IdentityDigest, Lookup, SignatureAlgorithm,
 use tollgate_core::model::key_details::KeyKind;
 use tollgate_core::model::terms::{CallerTerms, REQUESTS};
 use tollgate_core::protocol::message::{Principal, ResolveOutcome};
-use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
+use tollgate_core::protocol::needs::can_decode_route;
+use tollgate_core::protocol::version::{EDGE_PROTOCOL, EDGE_PROTOCOL_2};
 
 /// Answers a lookup. `secret` is the HMAC of its hash. Returns the answer,
 /// and the accounts whose first units go along with it.
@@ -44,7 +45,10 @@ pub(super) fn resolve(
         Ok(caller) => caller,
         Err(refusal) => return (refused(refusal, is_old), Vec::new()),
     };
-    if is_old && (catalog.routes().next().is_some() || !principal.fits_protocol_1(&terms)) {
+    let is_too_old = protocol < EDGE_PROTOCOL
+        && (protocol < principal.edge_protocol_to_enforce(&terms)
+            || (catalog.routes()).any(|route| !can_decode_route(protocol, route)));
+    if is_too_old {
         // The log thins out, because a busy edge may ask for many keys.
         if (withheld.fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two() {
             tracing::warn!(

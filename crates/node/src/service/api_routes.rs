@@ -5,6 +5,7 @@ use tollgate_core::base::ids::Revision;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::model::terms::ITEM_BYTES_MAX;
 use tollgate_core::protocol::message::{ApiRoutes, NodeMessage};
+use tollgate_core::protocol::needs::can_decode_route;
 use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
 use tollgate_wire::frame::Class;
 
@@ -14,7 +15,7 @@ const PART_BYTES_MAX: usize = Class::Control.payload_max() - 256;
 const _: () = assert!(ITEM_BYTES_MAX <= PART_BYTES_MAX);
 
 /// The messages that carry all routes, or none if the edge has been `told` the current ones. An
-/// edge of protocol 1 gets none, and is refused every key while the catalog has routes.
+/// edge whose protocol is too old for a route gets none, and is refused every key meanwhile.
 pub(super) fn news(contact: &Contact, told: &mut Option<Revision>) -> Vec<NodeMessage> {
     let (revision, routes): (_, Vec<_>) = {
         let ledger = contact.service.ledger.read();
@@ -24,6 +25,9 @@ pub(super) fn news(contact: &Contact, told: &mut Option<Revision>) -> Vec<NodeMe
         }
         (revision, ledger.catalog().routes().cloned().collect())
     };
+    if (routes.iter()).any(|route| !can_decode_route(contact.protocol(), route)) {
+        return Vec::new();
+    }
     let message = |routes, is_first, is_last| {
         NodeMessage::ApiRoutes(Tagged(ApiRoutes {
             revision,

@@ -1,92 +1,13 @@
-//! The responses of the admin API that the commands and the demo use, and functions to fetch them.
-//!
-//! Unknown fields are ignored, because a newer node may send more of them.
+//! Fetches the listings of the admin API page by page, and builds their queries.
 
 use crate::admin::client::AdminClient;
 use crate::cli::output::Failure;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use tollgate_api::ledger::Account;
 
 /// The number of rows requested per page.
 const PAGE: usize = 1000;
-
-/// The cluster's leader and slot owners, as reported by one node.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ClusterStatus {
-    /// The id of the node that responded.
-    pub node: u64,
-    /// The leader, if one is known.
-    pub leader: Option<u64>,
-    /// Last log index applied.
-    pub applied: u64,
-    /// Ledger time, in ms since 1970.
-    pub ledger_time_ms: u64,
-    /// The number of slots that each node owns.
-    pub slots: BTreeMap<u64, usize>,
-    /// Slots without an owner.
-    pub unowned: usize,
-}
-
-/// The former name of [`ClusterStatus`].
-pub type ClusterView = ClusterStatus;
-
-impl ClusterStatus {
-    /// Fetches the status from the first node that responds.
-    ///
-    /// # Errors
-    /// Fails if no node responds.
-    pub async fn read(admin: &AdminClient) -> Result<Self, Failure> {
-        admin.get("/admin/v1/status").await
-    }
-
-    /// The number of slots that a node issues.
-    #[must_use]
-    pub fn slots_of(&self, node: u64) -> usize {
-        self.slots.get(&node).copied().unwrap_or(0)
-    }
-
-    /// The nodes that issue slots.
-    #[must_use]
-    pub fn owners(&self) -> Vec<u64> {
-        self.slots
-            .iter()
-            .filter(|(_, count)| **count > 0)
-            .map(|(node, _)| *node)
-            .collect()
-    }
-
-    /// The number of slots that have no owner, or an owner in `dead`.
-    #[must_use]
-    pub fn unowned_without(&self, dead: &[u64]) -> usize {
-        self.unowned + dead.iter().map(|node| self.slots_of(*node)).sum::<usize>()
-    }
-
-    /// True if there is a leader, every slot has an owner, and none of them is in `dead`.
-    #[must_use]
-    pub fn all_owned_without(&self, dead: &[u64]) -> bool {
-        self.unowned_without(dead) == 0 && self.leader.is_some_and(|leader| !dead.contains(&leader))
-    }
-}
-
-/// A quota account in the ledger.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Account {
-    /// The account's name.
-    pub account: String,
-    /// Units reported as used.
-    pub settled: u64,
-    /// Outstanding units, which have left the ledger and are neither settled nor returned.
-    pub out: u64,
-    /// The settled units that were never outstanding.
-    pub excess: u64,
-    /// The units that were reported after the window was closed.
-    pub late: u64,
-    /// True if the window is closed, so that the total is final except for late reports.
-    pub closed: bool,
-    /// The limit in force.
-    pub limit: Option<u64>,
-}
 
 /// Fetches all pages of a listing. `kind` is the response field that holds the rows.
 ///

@@ -2,13 +2,13 @@
 
 use super::catalog::{Customer, retry};
 use crate::admin::client::AdminClient;
-use crate::admin::responses::{Account, Accounts, pages};
+use crate::admin::responses::{Accounts, pages};
 use crate::cli::output::Failure;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
-use tollgate_api::ledger::UsageTotal;
+use tollgate_api::ledger::{Account, UsageTotal};
 use tollgate_api::statements::Statement;
 use tollgate_core::protocol::audit::{Action, AuditEntry, Head, verify_from};
 
@@ -62,7 +62,7 @@ pub(super) async fn books(
     for Customer { id, .. } in customers {
         let statements: Vec<Statement> = rows(admin, "statements", id).await?;
         let usage: Vec<UsageTotal> = rows(admin, "usage", id).await?;
-        let test = tollgate_api::common::Environment::Test;
+        let test = tollgate_core::model::account::Environment::Test;
         let live = usage.iter().filter(|row| row.environment != test);
         let billed = statements.iter().flat_map(|statement| &statement.meters);
         let accounts = Accounts::read(admin, Some(id)).await?;

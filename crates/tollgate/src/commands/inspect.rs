@@ -2,7 +2,7 @@
 
 use super::unknown_filter::warn_if_unknown;
 use crate::admin::client::AdminClient;
-use crate::admin::responses::{self, Account};
+use crate::admin::responses;
 use crate::cli::args::{Accounts, Status, Usage};
 use crate::cli::output::{Exit, Failure, Format, number, say, show, table, warn};
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub async fn usage(format: Format, args: &Usage) -> Result<(), Failure> {
     }
     show_usage(format, &rows)?;
     if format == Format::Table && args.license.is_none() {
-        let accounts = responses::Accounts::read(&client, args.customer.as_deref()).await?;
+        let accounts = account_rows(&client, args.customer.as_deref()).await?;
         let out = accounts.iter().filter(|row| row.out > 0).count();
         if out > 0 {
             let out = number(out as u64);
@@ -87,19 +87,17 @@ fn show_usage(format: Format, rows: &[Value]) -> Result<(), Failure> {
     })
 }
 
-/// An account, and how its usage divides.
-#[derive(Serialize, Deserialize)]
-struct TalliedAccount {
-    #[serde(flatten)]
-    row: Account,
-    #[serde(flatten)]
-    tally: Tally,
-}
-
-/// The billing fields of an account. An older node does not send them.
+/// A row of the output of `accounts`. An older node does not send the fields from `remaining` on.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Tally {
+struct AccountRow {
+    account: String,
+    settled: u64,
+    out: u64,
+    excess: u64,
+    late: u64,
+    closed: bool,
+    limit: Option<u64>,
     remaining: Option<u64>,
     overage_cap: Option<u64>,
     included: Option<u64>,
@@ -113,23 +111,28 @@ struct Tally {
     lost: u64,
 }
 
+async fn account_rows(
+    client: &AdminClient,
+    customer: Option<&str>,
+) -> Result<Vec<AccountRow>, Failure> {
+    let path = responses::filtered("/admin/v1/accounts", &[("customer", customer)]);
+    let rows = responses::pages(client, &path, "accounts", PAGE).await?;
+    serde_json::from_value(rows.into()).map_err(Failure::failed)
+}
+
 /// Runs `accounts`.
 ///
 /// # Errors
 /// Fails with the node's error message.
 pub async fn accounts(format: Format, args: &Accounts) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
-    let filters = [("customer", args.customer.as_deref())];
-    let path = responses::filtered("/admin/v1/accounts", &filters);
-    let rows = responses::pages(&client, &path, "accounts", PAGE).await?;
-    let mut rows: Vec<TalliedAccount> =
-        serde_json::from_value(rows.into()).map_err(Failure::failed)?;
+    let mut rows = account_rows(&client, args.customer.as_deref()).await?;
     if args.lost {
-        rows.retain(|account| account.tally.lost > 0);
+        rows.retain(|account| account.lost > 0);
     }
     if args.out {
-        rows.retain(|account| account.row.out > 0);
-        rows.sort_by_key(|account| std::cmp::Reverse(account.row.out));
+        rows.retain(|account| account.out > 0);
+        rows.sort_by_key(|account| std::cmp::Reverse(account.out));
     }
     if rows.is_empty() {
         warn_if_unknown(&client, "customer", args.customer.as_deref()).await;
@@ -146,10 +149,9 @@ pub async fn accounts(format: Format, args: &Accounts) -> Result<(), Failure> {
         if rows.is_empty() {
             return String::new();
         }
-        let is_beyond = |tally: &Tally| tally.credits > 0 || tally.overage > 0;
-        let shows_tally = rows.iter().any(|account| is_beyond(&account.tally));
-        let shows_lost = rows.iter().any(|account| account.tally.lost > 0);
-        let shown = rows.iter().map(|TalliedAccount { row, tally }| {
+        let shows_tally = rows.iter().any(|row| row.credits > 0 || row.overage > 0);
+        let shows_lost = rows.iter().any(|account| account.lost > 0);
+        let shown = rows.iter().map(|row| {
             let mut cells = vec![
                 row.account.clone(),
                 number(row.settled),
@@ -160,10 +162,10 @@ pub async fn accounts(format: Format, args: &Accounts) -> Result<(), Failure> {
                 if row.closed { "closed" } else { "open" }.to_owned(),
             ];
             if shows_tally {
-                cells.push(tally.included.map_or("-".to_owned(), number));
-                cells.extend([tally.credits, tally.overage, tally.billable].map(number));
+                cells.push(row.included.map_or("-".to_owned(), number));
+                cells.extend([row.credits, row.overage, row.billable].map(number));
             }
-            cells.extend(shows_lost.then(|| number(tally.lost)));
+            cells.extend(shows_lost.then(|| number(row.lost)));
             cells
         });
         let mut columns = vec![

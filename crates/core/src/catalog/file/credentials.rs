@@ -1,119 +1,38 @@
-//! The entries of a catalog file for identity providers and declared callers, and their export.
+//! Exports identity providers and declared callers as the entries of a catalog file.
 
-use super::CatalogFile;
-use super::field::{Field, Withheld};
+use super::field::Field;
+use super::{
+    AnonymousEntry, CatalogFile, IdentityProviderEntry, OauthClientEntry, SigningKeyEntry,
+};
 use crate::base::tagged::is_default;
 use crate::model::account::{Environment, Name};
 use crate::model::identity::{IdentityProvider, Verifier};
 use crate::model::key_details::{DeclaredCaller, KeyDetails, KeyKind};
 use crate::model::terms::KeyTerms;
-use serde::{Deserialize, Serialize};
-
-/// An OAuth authorization server whose access tokens are accepted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct IdentityProviderEntry {
-    /// A name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub id: Option<Field>,
-    /// The `iss` claim of its tokens.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub issuer: Option<Field>,
-    /// The accepted values of `aud`, as a string or a list. An empty list says that tokens have none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub audience: Option<Field>,
-    /// Where its signing keys are. By default they are found by discovery.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub jwks_url: Option<Field>,
-    /// The claim that holds the client's id. The default is `client_id`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub client_claim: Option<Field>,
-    /// Where opaque tokens are introspected.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub introspection_url: Option<Field>,
-    /// The algorithms that its tokens may be signed with. The default is all supported ones.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub algorithms: Option<Field>,
-    /// If this is `true`, the provider and all its clients are removed from the catalog.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub remove: Option<Field>,
-    /// This field is refused, and its value is never shown.
-    #[serde(alias = "secret", skip_serializing)]
-    pub client_secret: Option<Withheld>,
-}
-
-/// A client of an identity provider.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct OauthClientEntry {
-    /// The id of the provider.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub provider: Option<Field>,
-    /// The client's id at the provider.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub id: Option<Field>,
-    /// The license that its requests are counted under.
-    #[serde(alias = "licence", skip_serializing_if = "Option::is_none")]
-    pub license: Option<Field>,
-    /// If this is `true`, it is removed from the catalog.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub remove: Option<Field>,
-    /// This field is refused, and its value is never shown.
-    #[serde(alias = "secret", skip_serializing)]
-    pub client_secret: Option<Withheld>,
-}
-
-/// A public key that verifies signed requests.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct SigningKeyEntry {
-    /// The `keyid` of its signatures.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub id: Option<Field>,
-    /// The license that its requests are counted under.
-    #[serde(alias = "licence", skip_serializing_if = "Option::is_none")]
-    pub license: Option<Field>,
-    /// `ed25519`, `ecdsa-p256-sha256` or `rsa-pss-sha512`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub algorithm: Option<Field>,
-    /// The public key, in PEM.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub public_key: Option<Field>,
-    /// If this is `true`, it is removed from the catalog.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub remove: Option<Field>,
-    /// This field is refused, and its value is never shown.
-    #[serde(alias = "secret", skip_serializing)]
-    pub private_key: Option<Withheld>,
-}
-
-/// The caller of requests without a credential.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct AnonymousEntry {
-    /// The license that its requests are counted under.
-    #[serde(alias = "licence", skip_serializing_if = "Option::is_none")]
-    pub license: Option<Field>,
-    /// If this is `true`, it is removed from the catalog.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub remove: Option<Field>,
-}
 
 impl CatalogFile {
     /// Adds an identity provider.
     pub fn add_identity_provider(&mut self, provider: &IdentityProvider) {
-        let list = |values: &[String]| Field::List(values.iter().map(Field::text).collect());
+        let IdentityProvider {
+            id,
+            issuer,
+            audience,
+            jwks_url,
+            client_claim,
+            introspection_url,
+            algorithms,
+        } = provider;
         self.identity_provider.push(IdentityProviderEntry {
-            id: Some(Field::text(&provider.id)),
-            issuer: Some(Field::text(&provider.issuer)),
-            audience: Some(match provider.audience.as_slice() {
+            id: Some(Field::text(id)),
+            issuer: Some(Field::text(issuer)),
+            audience: Some(match audience.as_slice() {
                 [one] => Field::text(one),
-                all => list(all),
+                all => Field::list(all),
             }),
-            jwks_url: provider.jwks_url.as_ref().map(Field::text),
-            client_claim: provider.client_claim.as_ref().map(Field::text),
-            introspection_url: provider.introspection_url.as_ref().map(Field::text),
-            algorithms: (!provider.algorithms.is_empty()).then(|| list(&provider.algorithms)),
+            jwks_url: jwks_url.as_ref().map(Field::text),
+            client_claim: client_claim.as_ref().map(Field::text),
+            introspection_url: introspection_url.as_ref().map(Field::text),
+            algorithms: (!algorithms.is_empty()).then(|| Field::list(algorithms)),
             ..IdentityProviderEntry::default()
         });
     }

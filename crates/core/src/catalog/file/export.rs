@@ -3,6 +3,9 @@
 //! Only the newest version of each plan is exported. Keys are exported without secrets, because the
 //! SHA-256 of a secret cannot be recovered from what is stored. An exported file can therefore
 //! recreate plans, customers and licenses, but not keys.
+//!
+//! An update of one resource starts from its exported entry, so it would erase a field that is
+//! forgotten here. The records that can gain fields are therefore destructured.
 
 use super::field::Field;
 use super::{
@@ -13,12 +16,12 @@ use crate::base::ids::Units;
 use crate::catalog::Catalog;
 use crate::model::account::{Environment, Name};
 use crate::model::calendar::StatedCalendar;
-use crate::model::catalog::{Allowance, Customer, License, Limit, OnUnavailable, Plan};
+use crate::model::catalog::{Allowance, Customer, License, Limit, Plan};
 use crate::model::key_details::{KeyDetails, KeyKind};
 use crate::model::labels::Labels;
-use crate::model::routes::{ChargeOn, Route};
+use crate::model::routes::Route;
 use crate::model::terms::{
-    Amount, Feature, KeyTerms, LicenseTerms, Meter, PlanTerms, REQUESTS, UNCAPPED,
+    Amount, Feature, KeyTerms, LicenseTerms, LimitTerms, Meter, PlanTerms, REQUESTS, UNCAPPED,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -58,16 +61,18 @@ impl CatalogFile {
     }
 
     /// Adds a meter.
-    pub fn add_meter(&mut self, meter: &Meter) {
+    pub fn add_meter(&mut self, Meter { id, unit }: &Meter) {
         self.meter.push(MeterEntry {
-            id: Some(Field::text(&meter.id)),
-            unit: meter.unit.as_ref().map(Field::text),
+            id: Some(Field::text(id)),
+            unit: unit.as_ref().map(Field::text),
         });
     }
 
     /// Adds a route.
     pub fn add_route(&mut self, route: &Route) {
-        self.routes.get_or_insert_default().push(route.into());
+        self.routes
+            .get_or_insert_default()
+            .push(RouteEntry::of(route));
     }
 
     /// Adds a version of a plan that has no further terms. See [`Self::add_plan_with`].
@@ -174,11 +179,7 @@ impl CatalogFile {
 
 /// The fields `name` and `metadata`.
 fn label_fields(labels: &Labels) -> (Option<Field>, Option<Field>) {
-    let entries = labels
-        .metadata
-        .iter()
-        .map(|(key, value)| (key.clone(), Field::text(value)));
-    let metadata = (!labels.metadata.is_empty()).then(|| Field::Table(entries.collect()));
+    let metadata = (!labels.metadata.is_empty()).then(|| Field::table(&labels.metadata));
     (labels.name.as_ref().map(Field::text), metadata)
 }
 
@@ -186,21 +187,34 @@ impl PlanEntry {
     /// The entry that states these limits and terms. It has no id.
     #[must_use]
     pub fn of(limits: &[Limit], terms: &PlanTerms) -> Self {
-        let throttled = |limit: &Limit| terms.limits.get(&limit.name)?.throttles.as_ref();
+        let PlanTerms {
+            scopes,
+            features,
+            seats,
+            limits: limit_terms,
+        } = terms;
+        let throttled = |limit: &Limit| limit_terms.get(&limit.name)?.throttles.as_ref();
         let entry = |limit: &Limit| {
             let mut entry = LimitEntry::from(limit);
-            if let Some(terms) = terms.limits.get(&limit.name) {
-                if let Some(attribute) = &terms.attribute {
+            if let Some(terms) = limit_terms.get(&limit.name) {
+                let LimitTerms {
+                    routes,
+                    attribute,
+                    overage_cap,
+                    throttles: _,
+                    shadow,
+                    after_crash,
+                } = terms;
+                if let Some(attribute) = attribute {
                     entry.per = Some(Field::Text(format!("attribute:{attribute}")));
                 }
                 // `grace` requires its cap, however large it is.
                 let is_stated =
                     |cap: &Units| *cap != UNCAPPED || entry.overage == Some(Field::text("grace"));
-                entry.overage_cap = terms.overage_cap.filter(is_stated).and_then(number);
-                entry.routes = list(&terms.routes);
-                entry.shadow = terms.shadow.then_some(Field::Flag(true));
-                let refunds = terms.after_crash == crate::model::terms::AfterCrash::Refund;
-                entry.after_crash = refunds.then(|| Field::text("refund"));
+                entry.overage_cap = overage_cap.filter(is_stated).and_then(number);
+                entry.routes = list(routes);
+                entry.shadow = shadow.then_some(Field::Flag(true));
+                entry.after_crash = unless_default(after_crash);
             }
             if let Some(rate) = limits.iter().find(|it| throttled(it) == Some(&limit.name)) {
                 let rate = LimitEntry::from(rate);
@@ -210,14 +224,14 @@ impl PlanEntry {
         };
         Self {
             id: None,
-            scopes: list(&terms.scopes),
-            features: table(&terms.features, |feature| match feature {
+            scopes: list(scopes),
+            features: table(features, |feature| match feature {
                 Feature::Flag(flag) => Some(Field::Flag(*flag)),
                 Feature::Number(count) => number(*count),
                 Feature::Text(text) => Some(Field::text(text)),
             }),
-            seats: terms.seats.map(|seats| Field::Integer(seats.count.into())),
-            seat_idle: terms.seats.and_then(|seats| seats.idle_ms).map(duration),
+            seats: seats.map(|seats| Field::Integer(seats.count.into())),
+            seat_idle: seats.and_then(|seats| seats.idle_ms).map(duration),
             limit: limits
                 .iter()
                 .filter(|it| throttled(it).is_none())
@@ -227,29 +241,47 @@ impl PlanEntry {
     }
 }
 
-impl From<&Route> for RouteEntry {
-    fn from(route: &Route) -> Self {
+impl RouteEntry {
+    /// The entry that states this route.
+    #[must_use]
+    pub fn of(route: &Route) -> Self {
+        let Route {
+            id,
+            pattern,
+            public,
+            scopes,
+            feature,
+            cost,
+            reserve,
+            measure,
+            charge_on,
+        } = route;
         let amounts = |amounts| table(amounts, |units: &Units| number(*units));
-        let is_default = route.cost.len() == 1 && route.cost.get(REQUESTS) == Some(&1);
+        let is_default = cost.len() == 1 && cost.get(REQUESTS) == Some(&1);
         // An empty table says that the route is free.
-        let cost = amounts(&route.cost).unwrap_or(Field::Table(BTreeMap::new()));
+        let cost = amounts(cost).unwrap_or(Field::Table(BTreeMap::new()));
         Self {
-            id: Some(Field::text(&route.id)),
-            pattern: Some(Field::text(&route.pattern)),
-            public: route.public.then_some(Field::Flag(true)),
-            scopes: list(&route.scopes),
-            feature: route.feature.as_ref().map(Field::text),
-            cost: (!route.public && !is_default).then_some(cost),
-            reserve: amounts(&route.reserve),
-            measure: table(&route.measure, |measure| Some(Field::text(measure))),
-            charge_on: word(&route.charge_on).filter(|_| route.charge_on != ChargeOn::Always),
+            id: Some(Field::text(id)),
+            pattern: Some(Field::text(pattern)),
+            public: public.then_some(Field::Flag(true)),
+            scopes: list(scopes),
+            feature: feature.as_ref().map(Field::text),
+            cost: (!public && !is_default).then_some(cost),
+            reserve: amounts(reserve),
+            measure: table(measure, |measure| Some(Field::text(measure))),
+            charge_on: unless_default(charge_on),
         }
     }
 }
 
 impl From<&LicenseTerms> for LicenseEntry {
     fn from(terms: &LicenseTerms) -> Self {
-        let overrides = terms.overrides.iter().map(|(limit, stated)| {
+        let LicenseTerms {
+            expires,
+            past_due_grace_ms,
+            overrides,
+        } = terms;
+        let overrides = overrides.iter().map(|(limit, stated)| {
             let mut entry = OverrideEntry {
                 limit: Some(Field::text(limit)),
                 until: stated.until.map(Field::text),
@@ -265,8 +297,8 @@ impl From<&LicenseTerms> for LicenseEntry {
             entry
         });
         Self {
-            expires: terms.expires.map(Field::text),
-            past_due_grace: terms.past_due_grace_ms.map(duration),
+            expires: expires.map(Field::text),
+            past_due_grace: past_due_grace_ms.map(duration),
             overrides: overrides.collect(),
             ..Self::default()
         }
@@ -275,14 +307,16 @@ impl From<&LicenseTerms> for LicenseEntry {
 
 impl From<&KeyTerms> for KeyEntry {
     fn from(terms: &KeyTerms) -> Self {
+        let KeyTerms {
+            scopes,
+            expires,
+            allow_ip,
+        } = terms;
         Self {
             // An empty list says that the key has no scope.
-            scopes: terms
-                .scopes
-                .as_ref()
-                .map(|scopes| list(scopes).unwrap_or(Field::List(Vec::new()))),
-            expires: terms.expires.map(Field::text),
-            allow_ip: list(&terms.allow_ip),
+            scopes: scopes.as_ref().map(Field::list),
+            expires: expires.map(Field::text),
+            allow_ip: list(allow_ip),
             ..Self::default()
         }
     }
@@ -294,9 +328,7 @@ impl From<&Limit> for LimitEntry {
             name: Some(Field::text(&limit.name)),
             meter: Some(Field::text(&limit.meter)),
             per: word(&limit.per),
-            on_unavailable: Some(limit.on_unavailable)
-                .filter(|stated| *stated != OnUnavailable::default())
-                .and_then(|stated| word(&stated)),
+            on_unavailable: unless_default(&limit.on_unavailable),
             ..Self::default()
         };
         match limit.allowance {
@@ -334,6 +366,11 @@ pub fn calendar_fields(calendar: &StatedCalendar) -> (Option<Field>, Option<Fiel
 fn word(value: &impl Serialize) -> Option<Field> {
     let json = serde_json::to_value(value).ok()?;
     json.as_str().map(Field::text)
+}
+
+/// Like [`word`], but a default is left out.
+fn unless_default<T: Serialize + Default + PartialEq>(value: &T) -> Option<Field> {
+    word(value).filter(|_| *value != T::default())
 }
 
 fn number(units: Units) -> Option<Field> {

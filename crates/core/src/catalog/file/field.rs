@@ -38,6 +38,18 @@ impl Field {
     pub fn text(text: impl fmt::Display) -> Self {
         Self::Text(text.to_string())
     }
+
+    /// A list of strings.
+    pub fn list(values: impl IntoIterator<Item: fmt::Display>) -> Self {
+        Self::List(values.into_iter().map(Self::text).collect())
+    }
+
+    /// A table of strings.
+    #[must_use]
+    pub fn table(values: &BTreeMap<String, String>) -> Self {
+        let entry = |(key, value): (&String, _)| (key.clone(), Self::text(value));
+        Self::Table(values.iter().map(entry).collect())
+    }
 }
 
 impl fmt::Display for Field {

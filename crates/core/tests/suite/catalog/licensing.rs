@@ -262,6 +262,24 @@ fn version_1_gives_its_old_replies_and_old_files_give_their_old_items() {
 }
 
 #[test]
+fn a_caller_needs_the_edge_protocol_that_enforces_its_plan() {
+    for (limit, protocol) in [
+        ("quota = 1, window = 'day'", 1),
+        ("quota = 1, window = 'week'", 2),
+        ("quota = 1, window = 'day', per = 'ip'", 2),
+        ("rate = '1/s', shadow = true", 2),
+        ("rate = '1/s', burst = 3_600_000_001", 2),
+    ] {
+        let mut book = licensed("");
+        let plan = format!("plan = [{{ id = 'pro', limit = [{{ name = 'a', {limit} }}] }}]");
+        assert_eq!(apply(&mut book, &plan), "1 changed\n");
+        let caller = book.ledger.catalog().caller_of_key("k", book.ledger.time());
+        let needed = caller.map(|(principal, terms)| principal.edge_protocol_to_enforce(&terms));
+        assert_eq!(needed, Ok(protocol), "{limit}");
+    }
+}
+
+#[test]
 fn high_rates_and_bursts_need_version_2() {
     for (pace, version) in [
         ("rate = '1M/s', burst = 3_600_000_000", None),

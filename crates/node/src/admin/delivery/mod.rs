@@ -1,5 +1,6 @@
 //! Admin endpoints for sinks and webhooks, and what the two have in common.
 
+mod common_routes;
 mod metrics;
 mod sinks;
 mod webhooks;

@@ -1,9 +1,7 @@
 //! `/sinks`: the billing systems that usage records are pushed to.
 
-use super::{
-    Changed, Page, RejectedPage, change, change_rejected, checked_url, delete, destination_id,
-    find, list, list_rejected, seal, status,
-};
+use super::common_routes::common_routes;
+use super::{Changed, change, checked_url, destination_id, seal, status};
 use crate::admin::AdminState;
 use crate::admin::changes::{About, catch_up, name, read};
 use crate::admin::problem::{self, Problem};
@@ -36,59 +34,10 @@ const SECRET_BYTES_MAX: usize = 8192;
 const WORD_BYTES_MAX: usize = 100;
 const KIND: DestinationKind = DestinationKind::Sink;
 
-pub(super) fn routes() -> Routes {
-    let reading = Routes::new()
-        .routes(routes!(list_sinks))
-        .routes(routes!(get_sink))
-        .routes(routes!(list_sink_rejections));
-    let changing = Routes::new()
-        .routes(routes!(create_sink))
-        .routes(routes!(update_sink, delete_sink))
-        .routes(routes!(retry_sink_rejections))
-        .routes(routes!(discard_sink_rejections));
-    only(roles::READING, reading).merge(only(roles::BALANCES, changing))
-}
-
-/// List sinks
-#[utoipa::path(
-    get, path = "/admin/v1/sinks", tag = "sinks", params(Page),
-    responses((status = 200, description = "A page of sinks.", body = SinkList))
-)]
-async fn list_sinks(
-    State(state): State<Arc<AdminState>>,
-    Query(page): Query<Page>,
-) -> Result<Json<SinkList>, Problem> {
-    let (sinks, next) = list(&state, KIND, &page, show)?;
-    Ok(Json(SinkList { sinks, next }))
-}
-
-/// Get a sink, with its lag and its last error
-#[utoipa::path(
-    get, path = "/admin/v1/sinks/{id}", tag = "sinks",
-    params(("id" = String, Path, description = "The sink's id.")),
-    responses((status = 200, description = "The sink.", body = Sink))
-)]
-async fn get_sink(
-    State(state): State<Arc<AdminState>>,
-    Path(id): Path<String>,
-) -> Result<Json<Sink>, Problem> {
-    find(&state, &destination_id(KIND, &id)?, show)
-        .await
-        .map(Json)
-}
-
-/// List the records that a sink has rejected
-#[utoipa::path(
-    get, path = "/admin/v1/sinks/{id}/rejected", tag = "sinks",
-    params(("id" = String, Path, description = "The sink's id."), RejectedPage),
-    responses((status = 200, description = "A page of records.", body = RejectedDeliveryList))
-)]
-async fn list_sink_rejections(
-    State(state): State<Arc<AdminState>>,
-    Path(id): Path<String>,
-    Query(page): Query<RejectedPage>,
-) -> Result<Json<RejectedDeliveryList>, Problem> {
-    list_rejected(&state, &destination_id(KIND, &id)?, &page).await
+common_routes! {
+    "sink" receives "records",
+    shown as Sink in SinkList.sinks,
+    changed by BALANCES
 }
 
 /// Create a sink
@@ -96,7 +45,7 @@ async fn list_sink_rejections(
     post, path = "/admin/v1/sinks", tag = "sinks", request_body = CreateSink,
     responses((status = 201, description = "The sink was created.", body = DestinationChanged))
 )]
-async fn create_sink(
+async fn create(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
@@ -137,7 +86,7 @@ async fn create_sink(
     params(("id" = String, Path, description = "The sink's id.")),
     responses((status = 200, description = "The change was made.", body = DestinationChanged))
 )]
-async fn update_sink(
+async fn update(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
@@ -152,71 +101,6 @@ async fn update_sink(
         settings: settings(&state, request).await?,
     };
     change(&state, &about, &id, action).await
-}
-
-/// Delete a sink, with the records that it has not received
-#[utoipa::path(
-    delete, path = "/admin/v1/sinks/{id}", tag = "sinks", request_body = Option<DeleteDestination>,
-    params(("id" = String, Path, description = "The sink's id.")),
-    responses((status = 200, description = "The change was made.", body = DestinationChanged))
-)]
-async fn delete_sink(
-    State(state): State<Arc<AdminState>>,
-    Extension(caller): Extension<Caller>,
-    Path(id): Path<String>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Changed, Problem> {
-    let id = destination_id(KIND, &id)?;
-    delete(&state, (&caller, &headers), &id, body).await
-}
-
-/// Send rejected records again
-#[utoipa::path(
-    post, path = "/admin/v1/sinks/{id}/retry", tag = "sinks", request_body = SelectRejected,
-    params(("id" = String, Path, description = "The sink's id.")),
-    responses((status = 200, description = "The change was made.", body = DestinationChanged))
-)]
-async fn retry_sink_rejections(
-    State(state): State<Arc<AdminState>>,
-    Extension(caller): Extension<Caller>,
-    Path(id): Path<String>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Changed, Problem> {
-    let id = destination_id(KIND, &id)?;
-    change_rejected(
-        &state,
-        (&caller, &headers),
-        &id,
-        body,
-        DestinationAction::Retry,
-    )
-    .await
-}
-
-/// Give up on rejected records
-#[utoipa::path(
-    post, path = "/admin/v1/sinks/{id}/discard", tag = "sinks", request_body = SelectRejected,
-    params(("id" = String, Path, description = "The sink's id.")),
-    responses((status = 200, description = "The change was made.", body = DestinationChanged))
-)]
-async fn discard_sink_rejections(
-    State(state): State<Arc<AdminState>>,
-    Extension(caller): Extension<Caller>,
-    Path(id): Path<String>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Changed, Problem> {
-    let id = destination_id(KIND, &id)?;
-    change_rejected(
-        &state,
-        (&caller, &headers),
-        &id,
-        body,
-        DestinationAction::Discard,
-    )
-    .await
 }
 
 fn token(

@@ -1,9 +1,7 @@
 //! `/webhooks`: the endpoints that events are sent to.
 
-use super::{
-    Changed, Page, RejectedPage, change, change_rejected, changed, checked_url, command, delete,
-    destination_id, find, list, list_rejected, seal, status,
-};
+use super::common_routes::common_routes;
+use super::{Changed, change, changed, checked_url, command, destination_id, seal, status};
 use crate::admin::AdminState;
 use crate::admin::changes::{About, catch_up, random, read, submit_with_secret};
 use crate::admin::problem::{self, Problem};
@@ -30,59 +28,10 @@ use utoipa_axum::routes;
 
 const KIND: DestinationKind = DestinationKind::Webhook;
 
-pub(super) fn routes() -> Routes {
-    let reading = Routes::new()
-        .routes(routes!(list_webhooks))
-        .routes(routes!(get_webhook))
-        .routes(routes!(list_webhook_rejections));
-    let changing = Routes::new()
-        .routes(routes!(create_webhook))
-        .routes(routes!(update_webhook, delete_webhook))
-        .routes(routes!(retry_webhook_rejections))
-        .routes(routes!(discard_webhook_rejections));
-    only(roles::READING, reading).merge(only(roles::CATALOG, changing))
-}
-
-/// List webhooks
-#[utoipa::path(
-    get, path = "/admin/v1/webhooks", tag = "webhooks", params(Page),
-    responses((status = 200, description = "A page of webhooks.", body = WebhookList))
-)]
-async fn list_webhooks(
-    State(state): State<Arc<AdminState>>,
-    Query(page): Query<Page>,
-) -> Result<Json<WebhookList>, Problem> {
-    let (webhooks, next) = list(&state, KIND, &page, show)?;
-    Ok(Json(WebhookList { webhooks, next }))
-}
-
-/// Get a webhook, with its lag and its last error
-#[utoipa::path(
-    get, path = "/admin/v1/webhooks/{id}", tag = "webhooks",
-    params(("id" = String, Path, description = "The webhook's id.")),
-    responses((status = 200, description = "The webhook.", body = Webhook))
-)]
-async fn get_webhook(
-    State(state): State<Arc<AdminState>>,
-    Path(id): Path<String>,
-) -> Result<Json<Webhook>, Problem> {
-    find(&state, &destination_id(KIND, &id)?, show)
-        .await
-        .map(Json)
-}
-
-/// List the events that a webhook has rejected
-#[utoipa::path(
-    get, path = "/admin/v1/webhooks/{id}/rejected", tag = "webhooks",
-    params(("id" = String, Path, description = "The webhook's id."), RejectedPage),
-    responses((status = 200, description = "A page of events.", body = RejectedDeliveryList))
-)]
-async fn list_webhook_rejections(
-    State(state): State<Arc<AdminState>>,
-    Path(id): Path<String>,
-    Query(page): Query<RejectedPage>,
-) -> Result<Json<RejectedDeliveryList>, Problem> {
-    list_rejected(&state, &destination_id(KIND, &id)?, &page).await
+common_routes! {
+    "webhook" receives "events",
+    shown as Webhook in WebhookList.webhooks,
+    changed by CATALOG
 }
 
 /// Create a webhook
@@ -90,7 +39,7 @@ async fn list_webhook_rejections(
     post, path = "/admin/v1/webhooks", tag = "webhooks", request_body = CreateWebhook,
     responses((status = 201, description = "The webhook was created.", body = DestinationChanged))
 )]
-async fn create_webhook(
+async fn create(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
@@ -117,7 +66,7 @@ async fn create_webhook(
     params(("id" = String, Path, description = "The webhook's id.")),
     responses((status = 200, description = "The change was made.", body = DestinationChanged))
 )]
-async fn update_webhook(
+async fn update(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
@@ -144,71 +93,6 @@ async fn update_webhook(
         Some(secret) => secret.submit(&state, &about, &id, action).await,
         None => change(&state, &about, &id, action).await,
     }
-}
-
-/// Delete a webhook, with the events that it has not received
-#[utoipa::path(
-    delete, path = "/admin/v1/webhooks/{id}", tag = "webhooks", request_body = Option<DeleteDestination>,
-    params(("id" = String, Path, description = "The webhook's id.")),
-    responses((status = 200, description = "The change was made.", body = DestinationChanged))
-)]
-async fn delete_webhook(
-    State(state): State<Arc<AdminState>>,
-    Extension(caller): Extension<Caller>,
-    Path(id): Path<String>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Changed, Problem> {
-    let id = destination_id(KIND, &id)?;
-    delete(&state, (&caller, &headers), &id, body).await
-}
-
-/// Send rejected events again
-#[utoipa::path(
-    post, path = "/admin/v1/webhooks/{id}/retry", tag = "webhooks", request_body = SelectRejected,
-    params(("id" = String, Path, description = "The webhook's id.")),
-    responses((status = 200, description = "The change was made.", body = DestinationChanged))
-)]
-async fn retry_webhook_rejections(
-    State(state): State<Arc<AdminState>>,
-    Extension(caller): Extension<Caller>,
-    Path(id): Path<String>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Changed, Problem> {
-    let id = destination_id(KIND, &id)?;
-    change_rejected(
-        &state,
-        (&caller, &headers),
-        &id,
-        body,
-        DestinationAction::Retry,
-    )
-    .await
-}
-
-/// Give up on rejected events
-#[utoipa::path(
-    post, path = "/admin/v1/webhooks/{id}/discard", tag = "webhooks", request_body = SelectRejected,
-    params(("id" = String, Path, description = "The webhook's id.")),
-    responses((status = 200, description = "The change was made.", body = DestinationChanged))
-)]
-async fn discard_webhook_rejections(
-    State(state): State<Arc<AdminState>>,
-    Extension(caller): Extension<Caller>,
-    Path(id): Path<String>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Changed, Problem> {
-    let id = destination_id(KIND, &id)?;
-    change_rejected(
-        &state,
-        (&caller, &headers),
-        &id,
-        body,
-        DestinationAction::Discard,
-    )
-    .await
 }
 
 /// A signing secret that a request sets.

@@ -3,13 +3,12 @@
 use super::rows;
 use crate::admin::AdminState;
 use crate::admin::changes::name;
-use crate::admin::listings::{Page, SLICE_ROWS, convert, page, rows_and_cursor};
+use crate::admin::listings::{Page, SLICE_ROWS, page, rows_and_cursor};
 use crate::admin::problem::{self, Problem};
 use crate::admin::routes::Routes;
 use axum::Json;
 use axum::extract::{Query, State};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use std::fmt;
 use std::sync::Arc;
 use tollgate_api::catalog::{
@@ -17,6 +16,7 @@ use tollgate_api::catalog::{
     OauthClientPage, PlanPage, RoutePage, SigningKeyPage,
 };
 use tollgate_api::common::{ByCustomer, ByLicense, Paging};
+use tollgate_api::stored::Show;
 use tollgate_core::catalog::{Catalog, Key};
 use tollgate_core::ledger::Ledger;
 use tollgate_core::model::account::Name;
@@ -93,7 +93,7 @@ async fn customers(
         })
         .collect()
     };
-    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await)?;
+    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await);
     Ok(Json(CustomerPage {
         customers: rows,
         next,
@@ -118,7 +118,7 @@ async fn licenses(
         })
         .collect()
     };
-    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await)?;
+    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await);
     Ok(Json(LicensePage {
         licenses: rows,
         next,
@@ -165,7 +165,7 @@ async fn plans(
         })
         .collect()
     };
-    let (rows, next) = rows_and_cursor(page(&state, limit, after, read).await)?;
+    let (rows, next) = rows_and_cursor(page(&state, limit, after, read).await);
     Ok(Json(PlanPage { plans: rows, next }))
 }
 
@@ -179,9 +179,9 @@ async fn meters(
 ) -> Result<Json<MeterPage>, Problem> {
     let read = |ledger: &Ledger, after: Option<&Name>| {
         let some = ledger.catalog().meters().filter(|it| Some(&it.id) > after);
-        some.map(|it| (it.id.clone(), Some(convert(it)))).collect()
+        some.map(|it| (it.id.clone(), Some(it.show()))).collect()
     };
-    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await)?;
+    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await);
     Ok(Json(MeterPage { meters: rows, next }))
 }
 
@@ -195,9 +195,9 @@ async fn api_routes(
 ) -> Result<Json<RoutePage>, Problem> {
     let read = |ledger: &Ledger, after: Option<&Name>| {
         let some = ledger.catalog().routes_after(after).take(SLICE_ROWS);
-        some.map(|it| (it.id.clone(), Some(convert(it)))).collect()
+        some.map(|it| (it.id.clone(), Some(it.show()))).collect()
     };
-    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await)?;
+    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await);
     Ok(Json(RoutePage { routes: rows, next }))
 }
 
@@ -214,9 +214,9 @@ async fn identity_providers(
             .catalog()
             .identity_providers()
             .filter(|it| Some(&it.id) > after);
-        some.map(|it| (it.id.clone(), Some(convert(it)))).collect()
+        some.map(|it| (it.id.clone(), Some(it.show()))).collect()
     };
-    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await)?;
+    let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await);
     Ok(Json(IdentityProviderPage {
         identity_providers: rows,
         next,
@@ -243,7 +243,7 @@ async fn oauth_clients(
     State(state): State<Arc<AdminState>>,
     Query(query): Query<Page>,
 ) -> Result<Json<OauthClientPage>, Problem> {
-    let (rows, next) = callers(&state, &query, "oauth_client").await?;
+    let (rows, next) = of_keys(&state, &query, rows::caller).await?;
     Ok(Json(OauthClientPage {
         oauth_clients: rows,
         next,
@@ -258,27 +258,18 @@ async fn signing_keys(
     State(state): State<Arc<AdminState>>,
     Query(query): Query<Page>,
 ) -> Result<Json<SigningKeyPage>, Problem> {
-    let (rows, next) = callers(&state, &query, "signing_key").await?;
+    let (rows, next) = of_keys(&state, &query, rows::caller).await?;
     Ok(Json(SigningKeyPage {
         signing_keys: rows,
         next,
     }))
 }
 
-/// A page of the callers in one table of a catalog file, in the order of their keys.
-async fn callers<T: DeserializeOwned>(
-    state: &AdminState,
-    query: &Page,
-    table: &str,
-) -> Result<(Vec<T>, Option<String>), Problem> {
-    of_keys(state, query, |ledger, key| rows::caller(ledger, key, table)).await
-}
-
 /// A page with the `row` of each key that has one and passes the query's filters.
 async fn of_keys<T>(
     state: &AdminState,
     query: &Page,
-    row: impl Fn(&Ledger, &Key) -> Option<Result<T, Problem>>,
+    row: impl Fn(&Ledger, &Key) -> Option<T>,
 ) -> Result<(Vec<T>, Option<String>), Problem> {
     let (customer, license) = (query.customer()?, query.license()?);
     let is_wanted = |catalog: &Catalog, key: &Key| {
@@ -297,5 +288,7 @@ async fn of_keys<T>(
         })
         .collect()
     };
-    rows_and_cursor(page(state, query.limit()?, query.after()?, read).await)
+    Ok(rows_and_cursor(
+        page(state, query.limit()?, query.after()?, read).await,
+    ))
 }

@@ -5,18 +5,17 @@ use super::resource::Resource;
 use super::write::{self, new_entries, request_hash};
 use crate::admin::AdminState;
 use crate::admin::changes::{About, pepper, random};
-use crate::admin::listings::{convert, stored_environment};
 use crate::admin::problem::{self, Problem};
 use crate::base::clock;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tollgate_api::catalog::{CreatedKey, NewKey};
-use tollgate_api::common::Environment;
 use tollgate_core::base::ids::{Revision, Slot};
+use tollgate_core::catalog::file::field::Field;
 use tollgate_core::catalog::file::{Expiry, KeyEntry};
 use tollgate_core::catalog::{Catalog, SecretMac};
 use tollgate_core::ledger::admin::Change;
-use tollgate_core::model::account::Name;
+use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::{base::hex, model::credential};
 
 /// A key that has been generated but not yet stored.
@@ -38,7 +37,8 @@ impl GeneratedKey {
         state: &AdminState,
         (about, request): (&About, [u8; 32]),
         (customer, license): (&Name, &Name),
-        mut entry: Value,
+        environment: Option<Environment>,
+        mut entry: KeyEntry,
     ) -> Result<Self, Problem> {
         let sender = about.command(Change::Apply { items: Vec::new() });
         let seed = json!([
@@ -50,20 +50,20 @@ impl GeneratedKey {
             Slot::of(customer.as_str()),
             &Sha256::digest(seed.to_string()),
         );
-        let environment: Option<Environment> = convert(&entry["environment"])?;
-        let environment = stored_environment(environment.unwrap_or_default());
+        let environment = environment.unwrap_or(Environment::Live);
         let composed = credential::recompose(environment, &id, &random()?)
             .ok_or_else(|| problem::internal("a generated key id is invalid"))?;
         let sha256 = credential::parse(&composed.text)
             .map_err(|error| problem::internal(format!("a generated key is invalid: {error}")))?
             .secret_sha256();
-        entry["id"] = json!(id);
-        entry["license"] = json!(license);
-        entry["secret_sha256"] = json!(hex::encode(&sha256));
+        entry.id = Some(Field::text(&id));
+        entry.environment = Some(Field::text(environment));
+        entry.license = Some(Field::text(license));
+        entry.secret_sha256 = Some(Field::Text(hex::encode(&sha256)));
         fix_expiry(&mut entry)?;
         Ok(Self {
             resource: Resource::Key(id.clone()),
-            entry,
+            entry: json!(entry),
             id,
             credential: composed.text,
             mac: pepper(state)?.mac(&sha256),
@@ -82,8 +82,8 @@ impl GeneratedKey {
 }
 
 /// Turns an expiry that is a duration into the time that a catalog file needs.
-fn fix_expiry(entry: &mut Value) -> Result<(), Problem> {
-    let (_, expiry) = convert::<KeyEntry>(entry)?
+fn fix_expiry(entry: &mut KeyEntry) -> Result<(), Problem> {
+    let (_, expiry) = entry
         .restrictions_of_new_key()
         .map_err(|problems| problem::invalid(&problems))?;
     let now = clock::wall();
@@ -98,7 +98,7 @@ fn fix_expiry(entry: &mut Value) -> Result<(), Problem> {
             tollgate_core::catalog::Problem::new("expires", at, "a time in the future", help);
         return Err(problem::invalid(&[past]));
     }
-    entry["expires"] = json!(at.to_string());
+    entry.expires = Some(Field::text(at));
     Ok(())
 }
 
@@ -111,10 +111,35 @@ pub(in crate::admin) async fn create_labeled_key(
 ) -> Result<(Revision, CreatedKey), Problem> {
     let fields = json!(NewKey {
         reason: None,
-        ..request
+        ..request.clone()
     });
     let hash = request_hash("create a key", &Resource::License(license.clone()), &fields);
-    let key = GeneratedKey::new(state, (about, hash), (customer, license), fields)?;
+    let NewKey {
+        license: _,
+        environment,
+        name,
+        metadata,
+        scopes,
+        expires,
+        allow_ip,
+        signing: _,
+        reason: _,
+    } = request;
+    let entry = KeyEntry {
+        name: name.map(Field::Text),
+        metadata: metadata.as_ref().map(Field::table),
+        scopes,
+        expires,
+        allow_ip,
+        ..KeyEntry::default()
+    };
+    let key = GeneratedKey::new(
+        state,
+        (about, hash),
+        (customer, license),
+        environment,
+        entry,
+    )?;
     let file = |catalog: &Catalog| new_entries(catalog, &[(&key.resource, &key.entry)]);
     let revision = write::apply(state, about, hash, Some(&key.credential), file).await?;
     let created = CreatedKey::Bearer {

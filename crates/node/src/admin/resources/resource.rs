@@ -25,7 +25,9 @@ pub(super) enum Resource {
 }
 
 impl Resource {
-    pub(super) const ANONYMOUS: Self = Self::Caller(DeclaredCaller::Anonymous);
+    pub(super) fn anonymous() -> Result<Self, Problem> {
+        Ok(Self::Caller(DeclaredCaller::Anonymous))
+    }
 
     pub(super) fn customer(id: &str) -> Result<Self, Problem> {
         external_id("id", id).map(Self::Customer)

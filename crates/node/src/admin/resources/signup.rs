@@ -10,8 +10,9 @@ use axum::body::Body;
 use axum::extract::Extension;
 use axum::http::StatusCode;
 use serde_json::json;
-use tollgate_api::catalog::{SignedUp, Signup};
+use tollgate_api::catalog::{SignedUp, Signup, SignupKey};
 use tollgate_core::catalog::Catalog;
+use tollgate_core::catalog::file::{KeyEntry, field::Field};
 
 /// Sign up a customer
 ///
@@ -34,12 +35,24 @@ pub(super) async fn sign_up(writer: Writer, body: Body) -> Created<SignedUp> {
     let mut license_entry = json!(request.license);
     license_entry["id"] = json!(license_id);
     license_entry["customer"] = json!(customer_id);
-    let key = GeneratedKey::new(
-        state,
-        (&about, hash),
-        (&customer_id, &license_id),
-        json!(request.key),
-    )?;
+    let SignupKey {
+        environment,
+        name,
+        metadata,
+        scopes,
+        expires,
+        allow_ip,
+    } = request.key;
+    let key_entry = KeyEntry {
+        name: name.map(Field::Text),
+        metadata: metadata.as_ref().map(Field::table),
+        scopes: scopes.map(Field::list),
+        expires: expires.map(Field::Text),
+        allow_ip: allow_ip.map(Field::list),
+        ..KeyEntry::default()
+    };
+    let owner = (&customer_id, &license_id);
+    let key = GeneratedKey::new(state, (&about, hash), owner, environment, key_entry)?;
     let entries = [
         (&customer, &fields["customer"]),
         (&license, &license_entry),

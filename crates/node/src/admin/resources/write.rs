@@ -6,7 +6,7 @@
 //! requests that create the same resource, one gets a 409.
 
 use super::resource::Resource;
-use super::rows;
+use super::rows::{self, Row};
 use crate::admin::AdminState;
 use crate::admin::changes::{
     About, CHANGE_DEADLINE_MS, Changed, catch_up, judged, pepper, submit, submit_with_secret,
@@ -20,7 +20,6 @@ use axum::extract::{Extension, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -69,7 +68,7 @@ impl Writer {
     }
 
     /// Creates a resource from a request that has the fields of its entry.
-    pub(super) async fn create<T: DeserializeOwned>(
+    pub(super) async fn create<T: Row>(
         &self,
         resource: Resource,
         request: &(impl Serialize + Sync),
@@ -83,7 +82,7 @@ impl Writer {
     }
 
     /// Changes those fields of a resource that the request has.
-    pub(super) async fn update<T: DeserializeOwned>(
+    pub(super) async fn update<T: Row>(
         &self,
         resource: Resource,
         request: &(impl Serialize + Sync),

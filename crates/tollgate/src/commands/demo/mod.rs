@@ -13,18 +13,20 @@ pub mod story;
 pub mod verdict;
 
 use crate::admin::client::AdminClient;
-use crate::admin::responses::{self, Accounts, ClusterStatus};
+use crate::admin::responses::{self, Accounts};
 use crate::cli::args::Demo;
 use crate::cli::output::{Failure, Format, Progress, say, show};
 use crate::harness::load::{self, Check, Client, Tally};
 use crate::harness::local_cluster::{DEADLINE, LocalCluster, folder};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use story::{Kills, Story};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tollgate_api::cluster::NodeStatus;
 use verdict::{Figures, RateLimited, Takeover, Verdict};
 
 /// The number of connections that replay the log, across both edges.
@@ -236,7 +238,7 @@ impl Play {
         };
         // Read ledger time before the local clock, so that a slow response can only shrink the
         // difference.
-        let ledger_time = ClusterStatus::read(&self.admin).await?.ledger_time_ms;
+        let ledger_time = read_status(&self.admin).await?.ledger_time_ms;
         let ledger_ahead_ms = ledger_time.saturating_sub(tollgate_node::clock::wall().0);
         Ok(Verdict::new(
             &self.story,
@@ -328,7 +330,7 @@ impl Play {
     }
 
     async fn kill_leader(&mut self, requests: usize) -> Result<Takeover, Failure> {
-        let status = ClusterStatus::read(&self.admin).await?;
+        let status = read_status(&self.admin).await?;
         let Some(leader) = status.leader else {
             return Err(Failure::failed(
                 "the cluster has no leader, although every slot has an issuer",
@@ -339,8 +341,8 @@ impl Play {
 
     /// Kills the node at index `chosen` among those that issue slots. It may also be the leader.
     async fn kill_issuer(&mut self, chosen: usize, requests: usize) -> Result<Takeover, Failure> {
-        let status = ClusterStatus::read(&self.admin).await?;
-        let owners = status.owners();
+        let status = read_status(&self.admin).await?;
+        let owners = Vec::from_iter(BTreeSet::from_iter(status.owners.iter().map(|it| it.node)));
         let Some(issuer) = owners.get(chosen % owners.len().max(1)) else {
             return Err(Failure::failed("no node issues any slot"));
         };
@@ -359,7 +361,7 @@ impl Play {
         what: &'static str,
         requests: usize,
     ) -> Result<Takeover, Failure> {
-        let slots = ClusterStatus::read(&self.admin).await?.slots_of(node);
+        let slots = slots_of(&read_status(&self.admin).await?, node);
         self.cluster.node(node).kill()?;
         let killed = Instant::now();
         self.tell(format!(
@@ -453,7 +455,7 @@ impl Play {
         Ok(())
     }
 
-    async fn wait_for_owners(&mut self, dead: &[u64]) -> Result<ClusterStatus, Failure> {
+    async fn wait_for_owners(&mut self, dead: &[u64]) -> Result<NodeStatus, Failure> {
         let status = wait_for_owners(&self.admin, dead).await;
         self.cluster.must_run()?;
         status
@@ -463,11 +465,11 @@ impl Play {
     /// applied when the wait began.
     async fn wait_for_node(&mut self, node: u64) -> Result<(), Failure> {
         let index = usize::try_from(node).unwrap_or(0).saturating_sub(1);
-        let target = ClusterStatus::read(&self.admin).await?.applied;
+        let target = read_status(&self.admin).await?.applied;
         let admin = self.admin.at(self.cluster.admin[index]);
         let deadline = Instant::now() + DEADLINE;
         loop {
-            if ClusterStatus::read(&admin)
+            if read_status(&admin)
                 .await
                 .is_ok_and(|status| status.applied >= target && status.leader.is_some())
             {
@@ -580,19 +582,35 @@ Press Ctrl-C here to stop the demo."
     }
 }
 
+async fn read_status(admin: &AdminClient) -> Result<NodeStatus, Failure> {
+    admin.get("/admin/v1/status").await
+}
+
+fn slots_of(status: &NodeStatus, node: u64) -> usize {
+    status.slots.get(&node.to_string()).copied().unwrap_or(0)
+}
+
 /// Polls until every slot is owned by a node that is not in `dead`.
-async fn wait_for_owners(admin: &AdminClient, dead: &[u64]) -> Result<ClusterStatus, Failure> {
+async fn wait_for_owners(admin: &AdminClient, dead: &[u64]) -> Result<NodeStatus, Failure> {
+    let unowned = |status: &NodeStatus| {
+        status.unowned
+            + dead
+                .iter()
+                .map(|node| slots_of(status, *node))
+                .sum::<usize>()
+    };
     let deadline = Instant::now() + DEADLINE;
     loop {
-        let seen = ClusterStatus::read(admin).await;
+        let seen = read_status(admin).await;
         if let Ok(status) = &seen
-            && status.all_owned_without(dead)
+            && unowned(status) == 0
+            && status.leader.is_some_and(|leader| !dead.contains(&leader))
         {
             return seen;
         }
         if Instant::now() > deadline {
             let why = match seen {
-                Ok(status) => format!("{} slots have no live issuer", status.unowned_without(dead)),
+                Ok(status) => format!("{} slots have no live issuer", unowned(&status)),
                 Err(e) => e.message,
             };
             return Err(Failure::failed(format!(

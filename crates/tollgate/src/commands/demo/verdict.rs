@@ -540,7 +540,7 @@ impl Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::responses::Account;
+    use tollgate_api::ledger::Account;
 
     /// Admits `cost` units within one second of an otherwise idle minute.
     fn paced(cost: u64) -> RateLimited {
@@ -572,11 +572,8 @@ mod tests {
             let row = Account {
                 account: story.account(0),
                 settled: 3,
-                out: 0,
-                excess: 0,
-                late: 0,
-                closed: false,
                 limit: Some(story.limit(0)),
+                ..Account::default()
             };
             let (metered, changes) = (3, (5, 1));
             let paced = paced(BURST + RATE);

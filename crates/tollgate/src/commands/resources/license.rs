@@ -3,6 +3,7 @@
 use super::{Resource, create, get, given, list, or_dash, update};
 use crate::cli::args;
 use crate::cli::output::{Failure, Format, number};
+use serde_json::json;
 use tollgate_api::catalog::{Amount, License, LicensePatch, NewLicense};
 use tollgate_core::base::time::LedgerTime;
 
@@ -74,7 +75,7 @@ impl Resource for License {
             self.id.clone(),
             self.customer.clone(),
             format!("{}{}", self.plan, pinned.unwrap_or_default()),
-            self.status.clone(),
+            json!(self.status).as_str().unwrap_or_default().to_owned(),
             or_dash(self.terms.expires.map(LedgerTime)),
         ]
     }

@@ -1,0 +1,401 @@
+//! The one declaration of every table and field of a catalog file.
+//!
+//! This crate turns it into the entries of a file, whose values are untyped so that validation can
+//! report every mistake. `tollgate-api` turns it into typed requests and their schemas. Its doc
+//! comments become the descriptions in the OpenAPI document, so they are written for users.
+
+/// Calls the macro `$define` for the file and for each kind of entry.
+///
+/// | section | contents |
+/// |---|---|
+/// | `requests` | The names of the API's requests that create and update the resource. |
+/// | `fixed` | The strings that identify the entry, which no request can update. |
+/// | `labels` | The name and the metadata. |
+/// | `required` | The fields that a request cannot remove. |
+/// | `optional` | All other fields. |
+/// | `removable` | The flag that removes the resource. |
+/// | `refused` | A field that would hold a secret. A file that has it is refused without showing it. |
+///
+/// A field's type in the API stands in brackets, and `as` names a schema if that type has none.
+/// `or` gives a second spelling that only files accept.
+#[macro_export]
+macro_rules! catalog_entries {
+    ($define:ident) => {
+        $define! {
+            /// A catalog file as JSON. The other spellings of values that files allow are accepted too.
+            CatalogFile,
+            tables {
+                /// Meters.
+                meter: [Vec<MeterEntry>],
+                /// Routes, which replace all routes of the catalog.
+                #[serde(rename = "route")]
+                routes: [Option<Vec<RouteEntry>>],
+                /// Plans.
+                plan: [Vec<PlanEntry>],
+                /// Customers.
+                customer: [Vec<CustomerEntry>],
+                /// Licenses.
+                license or "licence": [Vec<LicenseEntry>],
+                /// Keys.
+                key: [Vec<KeyEntry>],
+                /// Identity providers.
+                identity_provider: [Vec<IdentityProviderEntry>],
+                /// OAuth clients.
+                oauth_client: [Vec<OauthClientEntry>],
+                /// Signing keys.
+                signing_key: [Vec<SigningKeyEntry>],
+                /// The caller of requests without a credential.
+                anonymous: [Option<AnonymousEntry>],
+            }
+        }
+
+        $define! {
+            /// A customer in a catalog file or a sign-up.
+            CustomerEntry,
+            requests {
+                /// A customer to create.
+                NewCustomer,
+                /// The changes to a customer.
+                CustomerPatch,
+            }
+            fixed {
+                /// Its id, such as the id that your identity provider gave it.
+                id,
+            }
+            labels {
+                /// Its name for people: one line of at most 255 bytes.
+                name,
+                /// Your own data: at most 50 entries, with keys of 64 bytes and values of 500 bytes.
+                metadata,
+            }
+            required {}
+            optional {
+                /// The IANA time zone that its windows follow. The default is UTC.
+                time_zone: [String],
+                /// The day of the month on which billing periods begin, from 1 (the default) to 31.
+                billing_day: [u8],
+            }
+        }
+
+        $define! {
+            /// A license in a catalog file.
+            LicenseEntry,
+            requests {
+                /// A license to create.
+                NewLicense,
+                /// The changes to a license.
+                LicensePatch,
+            }
+            fixed {
+                /// Its id.
+                id,
+                /// The customer.
+                customer,
+            }
+            required {
+                /// The plan.
+                plan: [String],
+            }
+            optional {
+                /// A version of the plan to stay on. By default the license follows the newest.
+                plan_version: [u32],
+                /// `active` (the default), `trialing`, `past_due`, `suspended` or `cancelled`.
+                status: [String],
+                /// Its own time zone. By default it has the customer's.
+                time_zone: [String],
+                /// Its own billing day. By default it has the customer's.
+                billing_day: [u8],
+                /// What a change of plan does to open windows: `keep` (the default), `prorate` or `reset`.
+                on_switch: [String],
+                /// When it stops working, as a date or a time such as `2027-12-31T18:00:00Z`.
+                expires: [String],
+                /// How long it keeps working after it becomes `past_due`. The default is `7d`.
+                past_due_grace: [String],
+                /// Its own amounts for limits of the plan.
+                #[serde(rename = "override")]
+                overrides: [Vec<OverrideEntry>],
+            }
+        }
+
+        $define! {
+            /// A license's own amount for one limit. It has one of `quota`, `rate` and `permits`.
+            OverrideEntry,
+            fixed {
+                /// The name of the limit.
+                limit,
+            }
+            required {}
+            optional {
+                /// The units of a quota.
+                quota: [u64],
+                /// A rate, such as `10/s`.
+                rate: [String],
+                /// The burst of the rate.
+                burst: [u64],
+                /// The permits of a concurrency limit.
+                permits: [u64],
+                /// When the plan's amount applies again, as a date or a time.
+                until: [String],
+            }
+        }
+
+        $define! {
+            /// A plan in a catalog file.
+            PlanEntry,
+            requests {
+                /// A plan to create.
+                NewPlan,
+                /// The changes to a plan, which make its next version.
+                PlanPatch,
+            }
+            fixed {
+                /// Its id.
+                id,
+            }
+            required {}
+            optional {
+                /// The scopes that its keys have.
+                scopes: [Vec<String>],
+                /// Its features, by name.
+                features: [BTreeMap<String, Feature>],
+                /// How many distinct users a license may have.
+                seats: [u32],
+                /// The time without use after which a seat is freed, such as `30m`.
+                seat_idle: [String],
+                /// All its limits. A plan without any is unlimited.
+                limit: [Vec<LimitEntry>],
+            }
+        }
+
+        $define! {
+            /// A limit of a plan. It has one of `quota`, `rate` and `permits`.
+            LimitEntry,
+            fixed {
+                /// Its name, which stays the same in all versions of the plan.
+                name,
+            }
+            required {}
+            optional {
+                /// The meter that it counts. The default is `requests`.
+                meter: [String],
+                /// `customer` (the default), `license`, `key`, `user`, `ip` or `attribute:NAME`.
+                per: [String],
+                /// The units in each window.
+                quota: [u64],
+                /// The window of the quota, such as `day`, `month`, `billing_period` or `open`.
+                window: [String],
+                /// What happens beyond the quota: `reject` (the default), `bill`, `grace` or `throttle`.
+                overage: [String],
+                /// The most units that are admitted beyond the quota.
+                overage_cap: [u64],
+                /// With `throttle`: the rate beyond the quota.
+                throttle_rate: [String],
+                /// With `throttle`: the burst of that rate.
+                throttle_burst: [u64],
+                /// A rate, such as `10/s` or `600/min`.
+                rate: [String],
+                /// The units that may come at once after a pause.
+                burst: [u64],
+                /// The number of concurrent requests.
+                permits: [u64],
+                /// What edges do while no node answers: `deny` (the default), `emergency` or `allow`.
+                on_unavailable: [String],
+                /// The ids of the routes that it applies to. By default it applies to all.
+                routes: [Vec<String>],
+                /// If this is true, the limit counts what it would refuse and refuses nothing.
+                shadow: [bool],
+                /// What becomes of units that a crash lost: `forfeit` (the default) or `refund`.
+                after_crash: [String],
+            }
+        }
+
+        $define! {
+            /// A meter in a catalog file.
+            MeterEntry,
+            requests {
+                /// A meter to create.
+                NewMeter,
+                /// The changes to a meter.
+                MeterPatch,
+            }
+            fixed {
+                /// Its id.
+                id,
+            }
+            required {}
+            optional {
+                /// What one unit is called.
+                unit: [String],
+            }
+        }
+
+        $define! {
+            /// A route in a catalog file.
+            RouteEntry,
+            requests {
+                /// A route to add to the others.
+                NewRoute,
+                /// The changes to a route.
+                RoutePatch,
+            }
+            fixed {
+                /// Its id.
+                id,
+            }
+            required {
+                /// The methods and the path, such as `GET /v1/orders/{id}`.
+                #[serde(rename = "match")]
+                pattern: [String],
+            }
+            optional {
+                /// If this is true, requests need no credential and nothing is counted.
+                public: [bool],
+                /// The scopes that a caller needs.
+                scopes: [Vec<String>],
+                /// The feature that the plan must have.
+                feature: [String],
+                /// What a request costs, by meter. The default is one unit of `requests`.
+                cost: [BTreeMap<String, u64>],
+                /// The units that are held while a request runs, by meter.
+                reserve: [BTreeMap<String, u64>],
+                /// Where the real usage is read afterwards, by meter.
+                measure: [BTreeMap<String, String>],
+                /// `always` (the default) or `success`.
+                charge_on: [String],
+            }
+        }
+
+        $define! {
+            /// A key in a catalog file.
+            KeyEntry,
+            fixed {
+                /// Its public id.
+                id,
+            }
+            labels {
+                /// Its name for people.
+                name,
+                /// Your own data about it.
+                metadata,
+            }
+            required {
+                /// The license.
+                license or "licence": [String],
+            }
+            optional {
+                /// Its environment. The default is `live`.
+                environment: [Environment] as [schema::Environment],
+                /// The SHA-256 of its secret in hexadecimal, if the key is new.
+                secret_sha256: [String],
+                /// The scopes of its plan that it has.
+                scopes: [Vec<String>],
+                /// When it stops working, as a date or a time.
+                expires: [String],
+                /// The addresses and networks that may use it.
+                allow_ip: [Vec<String>],
+            }
+            refused { secret }
+        }
+
+        $define! {
+            /// An identity provider in a catalog file.
+            IdentityProviderEntry,
+            requests {
+                /// An identity provider to create.
+                NewIdentityProvider,
+                /// The changes to an identity provider.
+                IdentityProviderPatch,
+            }
+            fixed {
+                /// Its id.
+                id,
+            }
+            required {
+                /// The `iss` claim of its tokens.
+                issuer: [String],
+                /// The accepted values of `aud`. An empty list says that its tokens have none.
+                audience: [Vec<String>],
+            }
+            optional {
+                /// Where its signing keys are. By default they are found by discovery.
+                jwks_url: [String],
+                /// The claim that holds the client's id. The default is `client_id`.
+                client_claim: [String],
+                /// Where opaque tokens are introspected.
+                introspection_url: [String],
+                /// The algorithms that its tokens may be signed with. The default is all supported ones.
+                algorithms: [Vec<String>],
+            }
+            removable { remove }
+            refused { client_secret or "secret" }
+        }
+
+        $define! {
+            /// An OAuth client in a catalog file.
+            OauthClientEntry,
+            requests {
+                /// An OAuth client to create.
+                NewOauthClient,
+                /// The changes to an OAuth client.
+                OauthClientPatch,
+            }
+            fixed {
+                /// The id of its identity provider.
+                provider,
+                /// Its id at the provider.
+                id,
+            }
+            required {
+                /// The license that its requests are counted under.
+                license or "licence": [String],
+            }
+            optional {}
+            removable { remove }
+            refused { client_secret or "secret" }
+        }
+
+        $define! {
+            /// A signing key in a catalog file.
+            SigningKeyEntry,
+            requests {
+                /// A public key to create, which verifies signed requests.
+                NewSigningKey,
+                /// The changes to a signing key.
+                SigningKeyPatch,
+            }
+            fixed {
+                /// The `keyid` of its signatures.
+                id,
+            }
+            required {
+                /// The license that its requests are counted under.
+                license or "licence": [String],
+                /// `ed25519`, `ecdsa-p256-sha256` or `rsa-pss-sha512`.
+                algorithm: [String],
+                /// The public key, in PEM.
+                public_key: [String],
+            }
+            optional {}
+            removable { remove }
+            refused { private_key or "secret" }
+        }
+
+        $define! {
+            /// The caller of requests without a credential, in a catalog file.
+            AnonymousEntry,
+            requests {
+                /// Admits requests without a credential.
+                NewAnonymous,
+                /// The changes to the caller of requests without a credential.
+                AnonymousPatch,
+            }
+            fixed {}
+            required {
+                /// The license that requests without a credential are counted under.
+                license or "licence": [String],
+            }
+            optional {}
+            removable { remove }
+        }
+    };
+}
