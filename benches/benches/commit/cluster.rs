@@ -12,10 +12,10 @@ use std::time::{Duration, SystemTime};
 use tokio::task::JoinHandle;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_node::config::ServerConfig;
-use tollgate_node::consensus::{Consensus, Proposer};
 use tollgate_node::machine::SharedLedger;
+use tollgate_node::raft::consensus::{Consensus, Proposer};
 use tollgate_node::raft::quic::Peers;
-use tollgate_node::raft::{Hooks, RaftNode};
+use tollgate_node::raft::{RaftHooks, RaftNode};
 use tollgate_node::server::FIRST_INCARNATION;
 use tollgate_node::storage::Store;
 use tollgate_ports::Ports;
@@ -119,7 +119,7 @@ impl Node {
         let ledger = SharedLedger::new(FIRST_INCARNATION);
         let store = Store::open(&config.store_config(FIRST_INCARNATION), ledger.machine());
         let store = Arc::new(store.unwrap());
-        let hooks = Hooks {
+        let hooks = RaftHooks {
             time: Arc::new(wall_clock),
             on_confirm: Arc::new(|_, _| Vec::new()),
         };

@@ -5,15 +5,15 @@
 //! command would be cheaper than real work.
 
 use tollgate_core::base::ids::{Epoch, NodeId, Nonce, Slot};
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
-use tollgate_core::ledger::admin::{self, AdminCommand, Change, Item};
 use tollgate_core::model::account::{AccountId, Name, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable};
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item, parts};
 use tollgate_core::protocol::command::{
     Assign, AssignReply, Command, LineOutcome, OpenNode, OpenNodeReply, Position, PositionLine,
     PositionOutcome, Reply,
 };
-use tollgate_node::consensus::Proposer;
+use tollgate_node::raft::consensus::Proposer;
 
 use crate::cluster::{Cluster, NODES, Node};
 use crate::load::Caller;
@@ -65,7 +65,7 @@ pub(crate) async fn prepare(cluster: &Cluster, callers: usize) {
             "{assigned:?}"
         );
     }
-    for items in admin::parts(catalog(callers)) {
+    for items in parts(catalog(callers)) {
         let command = AdminCommand {
             principal: name("bench"),
             idempotency_key: None,
@@ -80,10 +80,7 @@ pub(crate) async fn prepare(cluster: &Cluster, callers: usize) {
         let Ok(Reply::Admin(reply)) = applied else {
             panic!("{applied:?}");
         };
-        assert!(
-            matches!(*reply, admin::AdminReply::Done { .. }),
-            "{reply:?}"
-        );
+        assert!(matches!(*reply, AdminReply::Done { .. }), "{reply:?}");
     }
 }
 

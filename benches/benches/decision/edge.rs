@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use tollgate_benches::Case;
 use tollgate_benches::workload::{Credential, composed};
-use tollgate_core::catalog::{Allowance, Pace};
 use tollgate_core::model::account::Name;
+use tollgate_core::model::catalog::{Allowance, Pace};
 use tollgate_core::model::rate::{BURST_MAX, Rate};
 use tollgate_core::model::routes::{Route, Router};
 use tollgate_core::model::terms::{CallerTerms, Feature, REQUESTS, Scope};

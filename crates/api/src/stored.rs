@@ -12,8 +12,11 @@ use crate::ledger::{AuditEntry, AuditRevision};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tollgate_core::base::{hex, ids, time::LedgerTime};
-use tollgate_core::model::account::{Name, Per, Window};
-use tollgate_core::model::{calendar, catalog, identity, key_details, rate::Rate, routes, terms};
+use tollgate_core::model::account::{Name, Per};
+use tollgate_core::model::rate::Rate;
+use tollgate_core::model::window::Window;
+use tollgate_core::model::zone::ZoneRule;
+use tollgate_core::model::{calendar, catalog, identity, key_details, routes, terms};
 use tollgate_core::protocol::audit;
 
 /// A stored value that responses show as a `T`.
@@ -92,7 +95,7 @@ values! {
     terms::Scope => String: |scope| scope.to_string();
     terms::Network => String: |network| network.to_string();
     routes::Pattern => String: |pattern| pattern.to_string();
-    calendar::ZoneRule => String: |rule| rule.as_str().to_owned();
+    ZoneRule => String: |rule| rule.as_str().to_owned();
     [u8; 32] => String: |hash| hex::encode(hash);
     calendar::BillingDay => u8: |day| u8::from(*day);
     LedgerTime => u64: |time| time.0;

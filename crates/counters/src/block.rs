@@ -16,11 +16,11 @@ pub const USAGES_PER_BLOCK: usize = 2;
 /// Rate cells in a [`LimitBlock`].
 pub const RATES_PER_BLOCK: usize = 2;
 
-/// Three quota cells and two usage cells: one line of 64 bytes, so that a check on its own accounts
-/// misses the cache once.
+/// Three quota cells and two usage cells in one cache line of 64 bytes, so that a check on its own
+/// accounts has at most one cache miss.
 ///
-/// It can stand alone behind an [`Arc`](std::sync::Arc) or be a field of a larger record: its
-/// alignment keeps the line to itself, so that nothing else bounces with it.
+/// It can stand alone behind an [`Arc`](std::sync::Arc) or be a field of a larger record. Its
+/// alignment prevents false sharing with other data.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub struct CellBlock {
@@ -28,10 +28,10 @@ pub struct CellBlock {
     usages: [UsageCell; USAGES_PER_BLOCK],
 }
 
-/// Two rate cells and one cell of every other kind: two lines, with no cell across their border,
-/// for a principal that has more than quotas.
+/// Two rate cells and one cell of every other kind, for a principal that has more than quotas. They
+/// fill two cache lines, and no cell crosses the boundary.
 ///
-/// Behind an `Arc` that is 192 bytes.
+/// Behind an `Arc` it takes 192 bytes.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub struct LimitBlock {

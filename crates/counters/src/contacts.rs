@@ -26,7 +26,7 @@ pub struct Place(u8);
 impl Place {
     pub(crate) const FIRST: Self = Self(0);
 
-    /// The place `number`; `None` from [`PLACES`] on.
+    /// The place with this number, or `None` unless the number is below [`PLACES`].
     #[must_use]
     pub fn new(number: usize) -> Option<Self> {
         let number = u8::try_from(number).ok()?;
@@ -39,7 +39,7 @@ impl Place {
         usize::from(self.0)
     }
 
-    /// The place in the lowest bits of `word`, whatever is above them.
+    /// Reads a place from the lowest bits of `word`, and ignores the other bits.
     #[inline]
     pub(crate) fn in_low_bits(word: u64) -> Self {
         Self(word.to_le_bytes()[0] & ((1 << PLACE_BITS) - 1))
@@ -84,13 +84,13 @@ impl Contacts {
 
     /// True if the contact at `place` is valid at `now_ns`.
     #[inline]
-    pub(crate) fn stands(&self, place: Place, now_ns: u64) -> bool {
+    pub(crate) fn is_valid(&self, place: Place, now_ns: u64) -> bool {
         now_ns < self.end_ns(place)
     }
 
-    /// Like [`stands`](Self::stands), but also requires that `now_ns` was read within the last
+    /// Like [`is_valid`](Self::is_valid), but also requires that `now_ns` was read within the last
     /// [`MAX_TTL_NS`]. A deadline further ahead than that shows that the reading is old.
-    pub(crate) fn stands_now(&self, place: Place, now_ns: u64) -> bool {
+    pub(crate) fn is_valid_now(&self, place: Place, now_ns: u64) -> bool {
         let end_ns = self.end_ns(place);
         let left_ns = end_ns.checked_sub(now_ns);
         planted!(LateForIdle, { return left_ns.is_some() });

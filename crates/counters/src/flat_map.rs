@@ -19,7 +19,7 @@ const GONE: u8 = 1;
 const LINES_MIN: usize = 4;
 
 #[repr(align(64))]
-struct Line<V>(OnceLock<(FlatKey, V)>);
+struct MapLine<V>(OnceLock<(FlatKey, V)>);
 
 /// A hash table of fixed size. Any thread may look up values, and one thread at a time may change
 /// it.
@@ -32,7 +32,7 @@ pub struct FlatMap<V> {
     /// For each line, [`EMPTY`], [`GONE`] or some bits of its key, so that a search rarely loads a
     /// wrong line. The length is a power of two.
     tags: Box<[AtomicU8]>,
-    lines: Box<[Line<V>]>,
+    lines: Box<[MapLine<V>]>,
 }
 
 impl<V> FlatMap<V> {
@@ -42,7 +42,7 @@ impl<V> FlatMap<V> {
         let lines = 0..(insertions * 2).next_power_of_two().max(LINES_MIN);
         Self {
             tags: lines.clone().map(|_| AtomicU8::new(EMPTY)).collect(),
-            lines: lines.map(|_| Line(OnceLock::new())).collect(),
+            lines: lines.map(|_| MapLine(OnceLock::new())).collect(),
         }
     }
 
@@ -63,8 +63,9 @@ impl<V> FlatMap<V> {
     #[inline]
     fn find(&self, key: FlatKey) -> Option<(usize, &V)> {
         for at in self.row(key) {
-            // ORDERING: Acquire, paired with `set_tag`: who sees that a line is gone sees the one
-            // that replaced it (loom_flat_map::a_key_that_is_replaced_is_always_there).
+            // ORDERING: Acquire, paired with `set_tag`. A thread that sees that a line is gone also
+            // sees the line that replaced it
+            // (loom_flat_map::a_key_that_is_replaced_is_always_there).
             let tag = self.tags[at].load(Ordering::Acquire);
             if tag == tag_of(key)
                 && let Some((found, value)) = self.lines[at].0.get()
@@ -152,7 +153,7 @@ impl<V> FlatMap<V> {
     }
 }
 
-/// Above [`GONE`].
+/// The tag of a key, which is always greater than [`GONE`].
 #[inline]
 fn tag_of(key: FlatKey) -> u8 {
     key[0].to_be_bytes()[0] | (GONE + 1)

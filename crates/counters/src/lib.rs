@@ -60,9 +60,9 @@ pub use flat_map::{FlatKey, FlatMap};
 pub use limits::{LimitShort, RATES_MAX, TakePermits, TakeRate, hold_limits, take_limits};
 pub use permit::{MAX_PERMITS, PermitCell, PermitReading, PermitShort};
 
-pub use quota::{MAX_HELD, Overfull, QuotaCell, Reading, Short};
+pub use quota::{MAX_HELD, Overfull, QuotaCell, QuotaReading, Short};
 pub use rate::{InHand, RateCell, RateReading, RateShort};
-pub use share::{MAX_CAP, MAX_REFILLED_CAP, Share};
+pub use share::{CellShare, MAX_CAP, MAX_REFILLED_CAP};
 pub use shared::{CellRef, PermitRef, RateRef, UsageRef};
-pub use take::{Refused, Take, look_all, take_all};
+pub use take::{RefusingCell, Take, look_all, take_all};
 pub use usage::UsageCell;

@@ -8,7 +8,7 @@ use crate::contacts::Contacts;
 use crate::permit::{PermitCell, PermitShort};
 use crate::rate::{Move, RateCell, RateShort};
 use crate::sync::planted;
-use crate::take::{Refused, Take, commit_all, hold_all, look_all, put_back};
+use crate::take::{RefusingCell, Take, commit_all, hold_all, look_all, put_back};
 
 /// The most rate cells that one check can take from.
 pub const RATES_MAX: usize = 16;
@@ -35,7 +35,7 @@ pub struct TakeRate<'c> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitShort {
     /// A quota cell.
-    Quota(Refused),
+    Quota(RefusingCell),
     /// A permit cell.
     Permit {
         /// The position in the list of permits.

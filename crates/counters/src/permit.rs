@@ -12,43 +12,43 @@ pub const MAX_PERMITS: u64 = COUNT;
 const COUNT_BITS: u32 = 29;
 const COUNT: u64 = (1 << COUNT_BITS) - 1;
 
-/// This edge's permits of one limit.
+/// This edge's permits of one concurrency limit, in 8 bytes.
 ///
-/// 8 bytes. Any thread may take and release; grants belong to one thread at a time (the driver).
+/// Any thread may take and release permits. Only the driver grants them.
 #[derive(Debug)]
 pub struct PermitCell {
-    /// From the highest bits: place of the contact, cap, permits in use. Together, so that a check
-    /// is never admitted under a cap that is no longer the cell's.
+    /// The contact's place, the cap and the permits in use, from the highest bits down. They share
+    /// one word so that no check is admitted under an outdated cap.
     word: AtomicU64,
 }
 
 /// Why a permit cell refused. Nothing was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PermitShort {
-    /// No permits are granted, or the contact under which they were has ended. Ask the issuer.
+    /// No permits are granted, or their contact has expired. Ask the issuer.
     Void,
-    /// Too few are left: more are free when some are released, or when the issuer grants more.
+    /// Too few permits are free. That changes when some are released or the issuer grants more.
     Busy {
         /// Permits in use.
         in_use: u64,
-        /// Permits that may be.
+        /// The most permits that may be in use.
         cap: u64,
     },
 }
 
-/// What a permit cell showed.
+/// A snapshot of a permit cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PermitReading {
-    /// Permits taken and not yet released, under whatever grant.
+    /// The permits that are taken and not yet released, under this or an earlier grant.
     pub in_use: u64,
-    /// Permits that may be in use; 0 where none are granted.
+    /// The most permits that may be in use, or 0 if none are granted.
     pub cap: u64,
-    /// The contact under which they were granted; none where the cap is 0.
+    /// The contact under which they were granted, or `None` if the cap is 0.
     pub contact: Option<Place>,
 }
 
 impl PermitReading {
-    /// Permits in use beyond the cap: the cap was lowered, and its issuer waits for them.
+    /// The permits in use beyond a lowered cap. The issuer waits for them to be released.
     #[must_use]
     pub fn overrun(&self) -> u64 {
         self.in_use.saturating_sub(self.cap)
@@ -56,7 +56,7 @@ impl PermitReading {
 }
 
 impl PermitCell {
-    /// A cell without permits: it refuses everything.
+    /// Creates a cell without permits, which refuses every check.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -64,13 +64,11 @@ impl PermitCell {
         }
     }
 
-    /// Lets `cap` permits be in use under `contact`, in the place of what was granted before; 0
-    /// grants none. Driver only. Says how many are in use.
+    /// Replaces the cell's grant with `cap` permits under `contact`, and returns how many are in
+    /// use. Only the driver may call this.
     ///
-    /// What is in use stays so and counts against the cap, also where it is more. Once this returns
-    /// no check is admitted under the former cap.
-    ///
-    /// * `cap`: what is above [`MAX_PERMITS`] counts as that.
+    /// Permits in use stay in use and count against the new cap, even if they exceed it. No check
+    /// is admitted under the old cap after this returns. The cap is limited to [`MAX_PERMITS`].
     pub fn grant(&self, contact: Place, cap: u64) -> u64 {
         let contact = (contact.number() as u64) << (2 * COUNT_BITS);
         let granted = contact | (cap.min(MAX_PERMITS) << COUNT_BITS);
@@ -89,18 +87,18 @@ impl PermitCell {
         }
     }
 
-    /// Grants none any more. Driver only. Says how many are in use.
+    /// Removes the grant, and returns how many permits are in use. Only the driver may call this.
     pub fn void(&self) -> u64 {
         self.grant(Place::FIRST, 0)
     }
 
-    /// Takes `permits`, which the caller owes one [`release`](Self::release). None at all are
-    /// always given.
+    /// Takes `permits`, which the caller must [`release`](Self::release) exactly once. Taking 0
+    /// always succeeds.
     ///
     /// * `now_ns`: the time, as for [`RateCell::try_take`](crate::RateCell::try_take).
     ///
     /// # Errors
-    /// [`PermitShort`] where fewer are free.
+    /// Returns [`PermitShort`] if too few are free.
     #[inline]
     pub fn try_take(
         &self,
@@ -108,13 +106,13 @@ impl PermitCell {
         now_ns: u64,
         permits: u64,
     ) -> Result<(), PermitShort> {
-        // ORDERING: Relaxed. All that counts is in one word, and the exchange takes effect only on
-        // the value that was looked at (loom_permit::take_and_grant).
+        // ORDERING: Relaxed. The whole state is in one word, and the exchange succeeds only on the
+        // value that was read (loom_permit::take_and_grant).
         let mut word = self.word.load(Ordering::Relaxed);
         loop {
-            let stands = contacts.stands(contact_of(word), now_ns);
-            if !stands || permits > cap_of(word).saturating_sub(word & COUNT) {
-                return refuse(word, stands, permits);
+            let is_valid = contacts.is_valid(contact_of(word), now_ns);
+            if !is_valid || permits > cap_of(word).saturating_sub(word & COUNT) {
+                return refuse(word, is_valid, permits);
             }
             planted!(PermitTakeByStore, {
                 self.word.store(word + permits, Ordering::Relaxed);
@@ -137,7 +135,7 @@ impl PermitCell {
         });
         // ORDERING: Relaxed, one step; loom_permit::release_and_grant.
         let word = self.word.fetch_sub(permits, Ordering::Relaxed);
-        // Otherwise the count would wrap, and the cell refuse from then on.
+        // Otherwise the count would wrap, and the cell would refuse every later check.
         debug_assert!(
             word & COUNT >= permits,
             "permits released that were never taken"
@@ -157,7 +155,7 @@ impl PermitCell {
         }
     }
 
-    /// One exchange of the word; a failure gives the value to try with next.
+    /// Tries one compare-and-swap of the word. The error is its current value.
     #[inline]
     fn exchange(&self, seen: u64, wanted: u64) -> Result<(), u64> {
         // ORDERING: Relaxed both ways, see the callers.
@@ -178,11 +176,11 @@ fn contact_of(word: u64) -> Place {
 }
 
 #[cold]
-fn refuse(word: u64, stands: bool, permits: u64) -> Result<(), PermitShort> {
+fn refuse(word: u64, is_valid: bool, permits: u64) -> Result<(), PermitShort> {
     let (in_use, cap) = (word & COUNT, cap_of(word));
     match permits {
         0 => Ok(()),
-        _ if stands && cap > 0 => Err(PermitShort::Busy { in_use, cap }),
+        _ if is_valid && cap > 0 => Err(PermitShort::Busy { in_use, cap }),
         _ => Err(PermitShort::Void),
     }
 }

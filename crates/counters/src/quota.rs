@@ -5,29 +5,31 @@
 
 use crate::sync::{AtomicU64, Ordering, planted};
 
-/// The most that [`QuotaCell::deposit`] lets `free + used` grow to, in units.
+/// The largest value to which [`QuotaCell::deposit`] lets `free + used` grow.
 ///
-/// Half the range: `put_back` must never wrap, and the units in the hands of running checks do not
-/// show in either number. The ledger's own amounts are u64 and a cell only ever holds a part of
-/// them, so a deposit refused here is a bug of the caller, not an account that is too large.
+/// It is half the range, because the units that running checks hold are in neither number, and
+/// `put_back` must never wrap. A cell only ever holds a part of an account, so a refused deposit is
+/// a bug of the caller.
 pub const MAX_HELD: u64 = u64::MAX / 2;
 
-/// The units of one account that this edge may admit against (`free`) and has admitted (`used`).
+/// The units of one account that this edge may still admit (`free`) and has admitted (`used`), in
+/// 16 bytes.
 ///
-/// 16 bytes. Any thread may take; deposits, withdrawals and readings belong to one thread at a time
-/// (the driver). See the crate's documentation for what always holds.
+/// Any thread may take units. Only the driver deposits, withdraws and reads. The crate's
+/// documentation states the invariant.
 #[derive(Debug)]
 pub struct QuotaCell {
     /// Units that a check may take. Written by the driver (deposit, withdraw) and by checks.
     free: AtomicU64,
-    /// Units of admitted checks since the cell was made. Written by checks only; never falls.
+    /// The units of admitted checks since the cell was created. Only checks write it, and it never
+    /// decreases.
     used: AtomicU64,
 }
 
-/// A quota cell had fewer units free than asked for. Nothing was taken.
+/// A quota cell had too few free units. Nothing was taken.
 ///
-/// This is what the cell held at that moment, not a verdict on the account: its issuer may have
-/// more, and a check that is running now may yet put its units back.
+/// This does not mean that the account is exhausted. Its issuer may have more, and a running check
+/// may still put its units back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Short {
     /// Units free when the cell was looked at.
@@ -49,13 +51,13 @@ pub struct Overfull {
     pub used: u64,
 }
 
-/// What a cell showed to its driver, taken so that `used + free` is never more than what was
-/// deposited and not withdrawn.
+/// A snapshot of a cell, in which `used + free` never exceeds the units that were deposited and not
+/// withdrawn.
 ///
-/// The difference to that amount was in the hands of checks. Where `free` is 0 and `used` is all of
-/// it, no check has units of this cell in hand any more, and none will before the next deposit.
+/// Running checks held the difference. If `free` is 0 and `used` is the whole amount, no check
+/// holds units of this cell, and none can until the next deposit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reading {
+pub struct QuotaReading {
     /// Units of admitted checks since the cell was made.
     pub used: u64,
     /// Units that a check could have taken.
@@ -72,12 +74,12 @@ impl QuotaCell {
         }
     }
 
-    /// Adds granted `units`. Driver only.
+    /// Adds granted units. Only the driver may call this.
     ///
     /// # Errors
-    /// [`Overfull`] where `free + used` would pass [`MAX_HELD`]; the cell is unchanged.
+    /// Returns [`Overfull`], and changes nothing, if `free + used` would exceed [`MAX_HELD`].
     pub fn deposit(&self, units: u64) -> Result<(), Overfull> {
-        let Reading { used, free } = self.read();
+        let QuotaReading { used, free } = self.read();
         let held = used
             .checked_add(free)
             .and_then(|held| held.checked_add(units));
@@ -88,9 +90,8 @@ impl QuotaCell {
             self.free.store(free + units, Ordering::Relaxed);
             return Ok(());
         });
-        // ORDERING: Relaxed. The addition is one step, so no take or put_back between the look
-        // above and here is lost (loom_quota::take_and_deposit); a check needs nothing of the
-        // driver's but the units themselves.
+        // ORDERING: Relaxed. The addition is atomic, so no take or put_back since the read above is
+        // lost (loom_quota::take_and_deposit). A check needs no other data from the driver.
         self.free.fetch_add(units, Ordering::Relaxed);
         Ok(())
     }
@@ -118,21 +119,21 @@ impl QuotaCell {
         }
     }
 
-    /// Takes `cost` units into the hand of the calling check.
+    /// Takes `cost` units, which the calling check then holds.
     ///
-    /// The caller owes the cell exactly one [`commit`](Self::commit) or
-    /// [`put_back`](Self::put_back) of the same units (or a part of each: a reservation commits
-    /// what it came to and puts back the rest). A cost of 0 takes nothing and never fails. Most
-    /// callers want [`take_all`](crate::take_all), which keeps that duty for them.
+    /// The caller must pass each of these units to either [`commit`](Self::commit) or
+    /// [`put_back`](Self::put_back). A reservation, for example, commits its final cost and puts
+    /// back the rest. A cost of 0 always succeeds. Most callers want [`take_all`](crate::take_all),
+    /// which does all this for them.
     ///
     /// # Errors
-    /// [`Short`] where fewer than `cost` are free; nothing was taken. A lost race is no reason: it
-    /// looks again.
+    /// Returns [`Short`], and takes nothing, if fewer than `cost` units are free. A lost race with
+    /// another thread is retried.
     #[inline]
     pub fn try_take(&self, cost: u64) -> Result<(), Short> {
-        // ORDERING: Relaxed. The exchange below takes effect only on the value that was looked at,
-        // whatever order other cells are seen in, so no unit is taken twice
-        // (loom_quota::take_and_take). That `used` follows it is `commit`'s business.
+        // ORDERING: Relaxed. The exchange below succeeds only on the value that was read, so no
+        // unit is taken twice (loom_quota::take_and_take). `commit` orders the update of `used`
+        // after it.
         let mut free = self.free.load(Ordering::Relaxed);
         loop {
             let Some(rest) = free.checked_sub(cost) else {
@@ -150,8 +151,8 @@ impl QuotaCell {
         }
     }
 
-    /// Returns `cost` units from the hand of the calling check to `free`: the roll-back of
-    /// [`try_take`](Self::try_take).
+    /// Undoes [`try_take`](Self::try_take): returns `cost` units that the calling check holds to
+    /// `free`.
     #[inline]
     pub fn put_back(&self, cost: u64) {
         planted!(PutBackByStore, {
@@ -167,10 +168,10 @@ impl QuotaCell {
         );
     }
 
-    /// Counts `cost` units from the hand of the calling check as used: the check is admitted.
+    /// Counts `cost` units that the calling check holds as used.
     ///
-    /// Only once nothing can refuse the check any more: what is in `used` is reported, and a report
-    /// cannot be taken back.
+    /// Call this only once nothing can refuse the check, because used units are reported, and a
+    /// report cannot be undone.
     #[inline]
     pub fn commit(&self, cost: u64) {
         planted!(CommitRelaxed, {
@@ -182,9 +183,9 @@ impl QuotaCell {
             self.used.store(used + cost, Ordering::Release);
             return;
         });
-        // ORDERING: Release, paired with the Acquire in `used`: who sees these units as used also
-        // sees that they left `free`. A later addition of another thread continues the release
-        // sequence, so one Acquire covers all that went before (loom_quota::reading_never_exceeds).
+        // ORDERING: Release, paired with the Acquire in `used`. A thread that sees these units as
+        // used also sees that they left `free`. Later additions continue the release sequence, so
+        // one Acquire covers all earlier ones (loom_quota::reading_never_exceeds).
         let used = self.used.fetch_add(cost, Ordering::Release);
         debug_assert!(
             used.checked_add(cost).is_some(),
@@ -202,40 +203,41 @@ impl QuotaCell {
     #[inline]
     #[must_use]
     pub fn free(&self) -> u64 {
-        // ORDERING: Relaxed: a first look or an estimate, decided anew by `try_take`.
+        // ORDERING: Relaxed. This is only an estimate, and `try_take` decides.
         self.free.load(Ordering::Relaxed)
     }
 
-    /// Units of admitted checks since the cell was made; never falls from one call to the next.
+    /// The units of admitted checks since the cell was created. This never decreases.
     #[inline]
     #[must_use]
     pub fn used(&self) -> u64 {
-        // ORDERING: Acquire, paired with `commit`; that it never falls is the coherence of a single
-        // atomic that is only added to (loom_take_all::used_only_of_admitted).
+        // ORDERING: Acquire, paired with `commit`. The value never decreases for a reader, because
+        // it is a single atomic that only grows (loom_take_all::used_only_of_admitted).
         self.used.load(Ordering::Acquire)
     }
 
-    /// Both numbers, such that together they never exceed what was deposited and not withdrawn.
-    /// Driver only: beside a deposit or a withdrawal the bound would have no meaning.
+    /// Reads both numbers so that their sum never exceeds what was deposited and not withdrawn.
+    /// Only the driver may call this, because the bound does not hold during a deposit or
+    /// withdrawal.
     #[must_use]
-    pub fn read(&self) -> Reading {
+    pub fn read(&self) -> QuotaReading {
         planted!(FreeBeforeUsed, {
             let free = self.free();
-            return Reading {
+            return QuotaReading {
                 used: self.used(),
                 free,
             };
         });
-        // ORDERING: `used` first, by Acquire: each unit seen in it has left the `free` that is read
-        // after it (loom_quota::reading_never_exceeds).
+        // ORDERING: `used` is read first, with Acquire. Every unit in it has then left the `free`
+        // that is read next (loom_quota::reading_never_exceeds).
         let used = self.used();
-        Reading {
+        QuotaReading {
             used,
             free: self.free(),
         }
     }
 
-    /// One exchange of `free`; a failure gives the value to try with next.
+    /// Tries one compare-and-swap of `free`. The error is its current value.
     #[inline]
     fn exchange_free(&self, seen: u64, wanted: u64) -> Result<(), u64> {
         // ORDERING: Relaxed both ways, see the callers.

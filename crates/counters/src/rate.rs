@@ -5,7 +5,7 @@
 //! issuer decides the size of the share.
 
 use crate::contacts::{Contacts, Place};
-use crate::share::{FINE_SPEED, GENERATION, Share, Terms};
+use crate::share::{CellShare, FINE_SPEED, GENERATION, ShareTerms};
 use crate::sync::{AtomicU64, Ordering, planted};
 
 /// This edge's share of one rate, in 48 bytes.
@@ -23,14 +23,15 @@ pub struct RateCell {
     /// When the bucket is full again. The lowest byte counts the shares so far, modulo 128.
     word: AtomicU64,
     /// The lowest bit of `word` selects the share in force. The driver writes only the other one.
-    shares: [Slot; 2],
-    /// Units of admitted checks since the cell was made. Written by checks only; never falls.
+    shares: [PackedShare; 2],
+    /// The units of admitted checks since the cell was created. Only checks write it, and it never
+    /// decreases.
     taken: AtomicU64,
 }
 
-/// A share in the form of [`Terms::pack`].
+/// A share in the form of [`ShareTerms::pack`].
 #[derive(Debug)]
-struct Slot {
+struct PackedShare {
     interval: AtomicU64,
     whole: AtomicU64,
 }
@@ -53,14 +54,14 @@ pub enum RateShort {
     },
 }
 
-/// What a rate cell showed to its driver.
+/// A snapshot of a rate cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateReading {
     /// Whole units that a check could have taken.
     pub level: u64,
-    /// Units that the share can hold; 0 where it is void.
+    /// The most units that the share can hold, or 0 if there is no share.
     pub cap: u64,
-    /// The contact that the share names; none where it is void.
+    /// The share's contact, or `None` if there is no share.
     pub contact: Option<Place>,
 }
 
@@ -81,11 +82,11 @@ pub(crate) struct Move {
 }
 
 impl RateCell {
-    /// A cell without a share: it refuses everything.
+    /// Creates a cell without a share, which refuses every check.
     #[must_use]
     pub fn new() -> Self {
-        let [interval, whole] = Terms::VOID.pack();
-        let slot = || Slot {
+        let [interval, whole] = ShareTerms::VOID.pack();
+        let slot = || PackedShare {
             interval: AtomicU64::new(interval),
             whole: AtomicU64::new(whole),
         };
@@ -109,16 +110,16 @@ impl RateCell {
         &self,
         contacts: &Contacts,
         clock: impl Fn() -> u64,
-        share: &Share,
+        share: &CellShare,
         brings: u64,
     ) -> u64 {
-        let granted = Terms::of(share);
+        let granted = ShareTerms::of(share);
         let (mut word, former) = self.look();
         let generation = word.wrapping_add(1) & GENERATION;
         loop {
             let now_ns = clock();
-            let stands = contacts.stands(share.contact, now_ns);
-            let terms = if stands { granted } else { Terms::VOID };
+            let is_valid = contacts.is_valid(share.contact, now_ns);
+            let terms = if is_valid { granted } else { ShareTerms::VOID };
             let surrendered = former.level(word, now_ns).saturating_sub(share.cap);
             let point = terms.carry_over(&former, word, now_ns, brings);
             let next = point | generation;
@@ -145,26 +146,26 @@ impl RateCell {
 
     /// Removes the share, so that nothing more is admitted. Only the driver may call this.
     pub fn void(&self) {
-        // ORDERING: Relaxed: the driver alone counts shares.
+        // ORDERING: Relaxed, because only the driver changes the generation.
         let word = self.word.load(Ordering::Relaxed);
         planted!(GenerationKept, {
-            self.slot(word).write(&Terms::VOID);
+            self.slot(word).write(&ShareTerms::VOID);
             return;
         });
         let generation = word.wrapping_add(1) & GENERATION;
-        self.slot(generation).write(&Terms::VOID);
+        self.slot(generation).write(&ShareTerms::VOID);
         // ORDERING: Release, as in `exchange`; loom_rate::place_given_away.
         self.word.swap(generation, Ordering::Release);
     }
 
-    /// Takes `cost` units into the hand of the calling check, which owes the cell one
-    /// [`commit`](Self::commit) or [`put_back`](Self::put_back) of them. A cost of 0 takes nothing
-    /// and never fails. Most callers want [`take_limits`](crate::take_limits).
+    /// Takes `cost` units, which the caller must pass to either [`commit`](Self::commit) or
+    /// [`put_back`](Self::put_back). A cost of 0 always succeeds. Most callers want
+    /// [`take_limits`](crate::take_limits).
     ///
-    /// * `now_ns`: the time, read since the check began.
+    /// * `now_ns`: the time, read after the check began.
     ///
     /// # Errors
-    /// [`RateShort`] where the share has fewer units, or none is in force.
+    /// Returns [`RateShort`] if the share has too few units, or if there is none.
     #[inline]
     pub fn try_take(
         &self,
@@ -187,14 +188,14 @@ impl RateCell {
         now_ns: u64,
         cost: u64,
     ) -> Result<Move, RateShort> {
-        // ORDERING: Acquire, paired with the Release in `exchange`: the share that this word names
-        // is seen whole (loom_rate::take_and_replace).
+        // ORDERING: Acquire, paired with the Release in `exchange`, so that the share which this
+        // word selects is seen completely (loom_rate::take_and_replace).
         let from = self.word.load(Ordering::Acquire);
         let [interval, whole] = self.slot(from).read();
         let now = now_ns.wrapping_mul(FINE_SPEED);
         let ahead = from.wrapping_sub(now);
-        // Half the ring counts as future and half as past. This is coarser than `Terms::missing`,
-        // and never admits more.
+        // The word wraps around, so half its range counts as future and half as past. This is
+        // coarser than `ShareTerms::missing`, and never admits more.
         let missing = if ahead.cast_signed() < 0 {
             from & GENERATION
         } else {
@@ -202,7 +203,7 @@ impl RateCell {
         };
         let units = cost.cast_signed().checked_mul(interval.cast_signed());
         if let Some(units) = units
-            && contacts.stands(Place::in_low_bits(whole), now_ns)
+            && contacts.is_valid(Place::in_low_bits(whole), now_ns)
             && cost.cast_signed() > 0
             && missing + units.cast_unsigned() <= whole
         {
@@ -223,7 +224,7 @@ impl RateCell {
         if cost == 0 {
             return Ok(Move { from, to: from });
         }
-        if terms.cap() == 0 || !contacts.stands_now(terms.contact, now_ns) {
+        if terms.cap() == 0 || !contacts.is_valid_now(terms.contact, now_ns) {
             return Err(RateShort::Void);
         }
         match terms.take(from, now_ns, cost) {
@@ -243,7 +244,7 @@ impl RateCell {
         self.exchange(planned.from, planned.to).is_ok()
     }
 
-    /// Counts units in hand as taken: the check is admitted.
+    /// Counts the units that a check holds as taken, because it was admitted.
     #[inline]
     pub fn commit(&self, in_hand: InHand) {
         self.count(in_hand.cost);
@@ -251,7 +252,7 @@ impl RateCell {
 
     #[inline]
     pub(crate) fn count(&self, units: u64) {
-        // ORDERING: Relaxed: one step, and nothing is concluded from it about `word`.
+        // ORDERING: Relaxed. The addition is atomic, and no reader relates it to `word`.
         self.taken.fetch_add(units, Ordering::Relaxed);
     }
 
@@ -269,8 +270,8 @@ impl RateCell {
             self.word.fetch_sub(units, Ordering::Release);
             return;
         });
-        // ORDERING: Acquire, and the clock afterwards: no check that moved the point until here has
-        // read a later time (loom_rate::put_back_after_a_refill).
+        // ORDERING: Acquire, and the clock is read afterwards. No check that has moved the point so
+        // far can then have read a later time (loom_rate::put_back_after_a_refill).
         let mut word = self.word.load(Ordering::Acquire);
         loop {
             let units = self.left_of(in_hand, word, clock());
@@ -283,7 +284,7 @@ impl RateCell {
 
     /// The time by which the point of `word` moves back when these units return at `now_ns`.
     fn left_of(&self, in_hand: InHand, word: u64, now_ns: u64) -> u64 {
-        let terms = Terms::unpack(self.slot(word).read());
+        let terms = ShareTerms::unpack(self.slot(word).read());
         let units = terms.time_of(in_hand.cost);
         planted!(PutBackToAnyShare, { return units });
         if word & GENERATION != in_hand.generation {
@@ -307,7 +308,7 @@ impl RateCell {
         }
     }
 
-    /// Units of admitted checks since the cell was made; never falls from one call to the next.
+    /// The units of admitted checks since the cell was created. This never decreases.
     #[inline]
     #[must_use]
     pub fn taken(&self) -> u64 {
@@ -316,14 +317,13 @@ impl RateCell {
     }
 
     /// Reads the word together with the share that it refers to.
-    fn look(&self) -> (u64, Terms) {
+    fn look(&self) -> (u64, ShareTerms) {
         loop {
             let word = self.word.load(Ordering::Acquire);
-            let terms = Terms::unpack(self.slot(word).read());
+            let terms = ShareTerms::unpack(self.slot(word).read());
             planted!(LookOnce, { return (word, terms) });
-            // ORDERING: Relaxed, after the Acquire in `Slot::read`: where that saw a later share
-            // than the one asked for, this sees that the word has gone on
-            // (loom_rate::no_false_refusal).
+            // ORDERING: Relaxed, after the Acquire in `PackedShare::read`. If that saw a later
+            // share, this sees that the word has changed (loom_rate::no_false_refusal).
             let after = self.word.load(Ordering::Relaxed);
             if (word ^ after) & GENERATION == 0 {
                 return (word, terms);
@@ -331,24 +331,24 @@ impl RateCell {
         }
     }
 
-    /// Where the share is that `word` names.
+    /// The share that `word` selects.
     #[inline]
-    fn slot(&self, word: u64) -> &Slot {
+    fn slot(&self, word: u64) -> &PackedShare {
         &self.shares[usize::from(word & 1 == 1)]
     }
 
-    /// One exchange of the point; a failure gives the value to try with next.
+    /// Tries one compare-and-swap of the word. The error is its current value.
     #[inline]
     fn exchange(&self, seen: u64, wanted: u64) -> Result<(), u64> {
-        // ORDERING: Release for those who look next, see `plan`; Acquire for another try.
+        // ORDERING: Release for the next reader (see `plan`), and Acquire for a retry.
         self.word
             .compare_exchange_weak(seen, wanted, Ordering::Release, Ordering::Acquire)
             .map(|_| ())
     }
 }
 
-impl Slot {
-    /// The share, or parts of one that is being written.
+impl PackedShare {
+    /// Reads the share. The result may be torn if the driver is writing it.
     #[inline]
     fn read(&self) -> [u64; 2] {
         // ORDERING: Acquire, paired with `write`. A thread that sees part of a later share also
@@ -359,8 +359,8 @@ impl Slot {
         ]
     }
 
-    /// Driver only.
-    fn write(&self, terms: &Terms) {
+    /// Writes the share. Only the driver may call this.
+    fn write(&self, terms: &ShareTerms) {
         let [interval, whole] = terms.pack();
         // ORDERING: Release, see `read`.
         self.interval.store(interval, Ordering::Release);

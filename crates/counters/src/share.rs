@@ -1,4 +1,4 @@
-//! [`Share`]: this edge's part of a rate; and [`Terms`]: the arithmetic of its bucket.
+//! [`CellShare`]: this edge's part of a rate; and [`ShareTerms`]: the arithmetic of its bucket.
 //!
 //! A bucket is stored as the point in time at which it will be full again, as in GCRA. Each unit
 //! that is taken moves that point by an *interval*. A check is admitted while the point is no
@@ -17,7 +17,7 @@ use crate::contacts::{MAX_TTL_NS, Place};
 
 /// What an edge may admit of a rate: at most `cap` at once, and `refill` per hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share {
+pub struct CellShare {
     /// Units an hour. Rounding makes it up to 6 in 100,000 less at 1,000,000 a second, and 6 in
     /// 100,000,000 at 1,000 a second. Above 1,000,000 a second, each check loses at most what a
     /// sixteenth of a nanosecond refills, or a nanosecond if the bucket takes days to fill.
@@ -39,7 +39,7 @@ const NS_PER_HOUR: u64 = 3_600_000_000_000;
 
 /// One step of time in a cell's word. The bits below it count the cell's shares.
 pub(crate) const STEP: u64 = 1 << 8;
-/// The bits that count the shares. One more bit is left free for [`Terms::pack`]. A check can
+/// The bits that count the shares. One more bit is left free for [`ShareTerms::pack`]. A check can
 /// mistake its share only if it stalls for a multiple of 128 replacements and then finds the same
 /// point.
 pub(crate) const GENERATION: u64 = (STEP >> 1) - 1;
@@ -59,33 +59,34 @@ enum Resolution {
     Still = 3,
 }
 
-/// In units of the word to the nanosecond.
+/// How far the word advances in one nanosecond, at each resolution.
 pub(crate) const FINE_SPEED: u64 = 16 * STEP;
 const COARSE_SPEED: u64 = STEP;
 /// The longest that a bucket takes to fill, in units of the word.
 const FINE_WHOLE: u64 = 1 << 60;
 const COARSE_WHOLE: u64 = 1 << 61;
-/// What a unit takes while time stands still: enough for a millionth of one to be missing, and for
-/// [`MAX_CAP`] to fit.
+/// The interval of a share without refill. It is large enough to represent a millionth of a unit,
+/// and small enough for [`MAX_CAP`] units to fit.
 const STILL_INTERVAL: u64 = 1 << 28;
 /// The position of the resolution in a packed interval.
 const RESOLUTION_SHIFT: u32 = 61;
-/// The bit that says that a packed interval holds [`Terms::units`] instead.
+/// The bit that says that a packed interval holds [`ShareTerms::units`] instead.
 const HOLDS_UNITS: u64 = 1 << 60;
 /// The fewest steps that the interval of one unit is rounded to. At the fine resolution, this is a
 /// million units a second.
 const ROUNDED_STEPS_MIN: u64 = 16_000;
-/// The binary digits of a unit's fraction that survive a change of share, if [`Terms::units`] is
+/// The binary digits of a unit's fraction that survive a change of share, if [`ShareTerms::units`] is
 /// not 1.
 const FRACTION_BITS: u32 = 20;
 
-/// How far ahead of a reading of the clock a later one may have moved the point, beyond a whole
-/// bucket: see [`Contacts::stands_now`](crate::contacts::Contacts::stands_now).
+/// How far beyond a whole bucket the point may lie for a check with an old clock reading, because
+/// later checks have moved it. See
+/// [`Contacts::is_valid_now`](crate::contacts::Contacts::is_valid_now).
 const LATE: u64 = MAX_TTL_NS * FINE_SPEED;
 
 /// A share in the form that the arithmetic uses. All times are in the units of the cell's word.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct ShareTerms {
     /// How far `units` move the point: a whole number of steps, never 0.
     interval: u64,
     /// This is 1, except at high rates. There it is the cap, and `interval` equals `whole`.
@@ -96,8 +97,8 @@ pub(crate) struct Terms {
     pub(crate) contact: Place,
 }
 
-impl Terms {
-    /// No share: nothing fits.
+impl ShareTerms {
+    /// The terms of a cell without a share, which admit nothing.
     pub(crate) const VOID: Self = Self {
         interval: STILL_INTERVAL,
         units: 1,
@@ -106,7 +107,7 @@ impl Terms {
         contact: Place::FIRST,
     };
 
-    pub(crate) fn of(share: &Share) -> Self {
+    pub(crate) fn of(share: &CellShare) -> Self {
         let cap = share.cap.min(MAX_REFILLED_CAP);
         let at = |resolution, speed: u64, longest| {
             let (hour, refill) = (NS_PER_HOUR * (speed / STEP), share.refill.max(1));
@@ -189,7 +190,7 @@ impl Terms {
         }
     }
 
-    /// Units of the word to the nanosecond.
+    /// How far the word advances in one nanosecond.
     pub(crate) fn speed(&self) -> u64 {
         match self.resolution {
             Resolution::Fine => FINE_SPEED,
@@ -210,7 +211,7 @@ impl Terms {
         now_ns.wrapping_mul(self.speed())
     }
 
-    /// How far the point of a cell's `word` lies ahead of `now_ns`; 0 where the bucket is full.
+    /// How far the point in a cell's `word` lies ahead of `now_ns`, or 0 if the bucket is full.
     fn missing(&self, word: u64, now_ns: u64) -> u64 {
         let ahead = (word & !GENERATION).wrapping_sub(self.position(now_ns));
         if ahead > self.whole + LATE { 0 } else { ahead }
@@ -219,7 +220,8 @@ impl Terms {
     /// The word after `cost` units were taken at `now_ns`.
     ///
     /// # Errors
-    /// Where the bucket has fewer: in how many nanoseconds it has them, or none if never.
+    /// If the bucket has too few units, returns the nanoseconds until it has enough, or `None` if
+    /// it never will.
     pub(crate) fn take(&self, word: u64, now_ns: u64, cost: u64) -> Result<u64, Option<u64>> {
         let units = self.time_of(cost);
         if units > self.whole {

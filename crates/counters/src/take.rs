@@ -15,10 +15,10 @@ pub struct Take<'c> {
     pub cost: u64,
 }
 
-/// The first cell that refused a check. No cell has changed by it.
+/// The first cell that refused a check. The check has changed no cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refused {
-    /// Which of the list, from 0.
+pub struct RefusingCell {
+    /// The cell's position in the list.
     pub index: usize,
     /// Units free in that cell when it was looked at.
     pub free: u64,
@@ -26,22 +26,22 @@ pub struct Refused {
 
 /// Takes every cost from its cell and counts it as used, or changes nothing.
 ///
-/// Lock-free, no allocation; a list whose cells plainly lack units costs one load each and writes
-/// nothing. While it runs, units may be in its hand that it will put back.
+/// It takes no lock and allocates nothing. If a cell visibly lacks units, nothing is written. While
+/// it runs, it may hold units that it will put back.
 ///
-/// * `takes` is walked several times by cloning it and must yield the same each time, as an
+/// * `takes` is cloned and iterated several times, and must yield the same items each time, as an
 ///   iterator over a slice does. A cell may occur twice.
 ///
 /// # What concurrent checks can rely on
-/// Units are conserved and `used` never shows a check that is refused, whatever the order of lists.
-/// With lists in **one global order** of cells, of several checks that would each fit alone at
-/// least one is admitted. With opposite orders all may be refused: each holds what another needs.
-/// Either way a refusal says what was free, not that the account is exhausted: ask the issuer.
+/// Units are conserved, and `used` never includes a refused check, whatever the order of the lists.
+/// If all lists have their cells in **one global order**, at least one of several checks that would
+/// each fit alone is admitted. With opposite orders all may be refused, because each holds what
+/// another needs. A refusal never means that the account is exhausted, so ask the issuer.
 ///
 /// # Errors
-/// [`Refused`] with the first cell that had too few units free.
+/// Returns the first cell that had too few free units.
 #[inline]
-pub fn take_all<'c, L>(takes: L) -> Result<(), Refused>
+pub fn take_all<'c, L>(takes: L) -> Result<(), RefusingCell>
 where
     L: Iterator<Item = Take<'c>> + Clone,
 {
@@ -51,23 +51,23 @@ where
     Ok(())
 }
 
-/// Takes every cost into the hand of the check, or none: the second step of [`take_all`].
+/// Takes and holds every cost, or none. This is the second step of [`take_all`].
 #[inline]
-pub(crate) fn hold_all<'c, L>(takes: L) -> Result<(), Refused>
+pub(crate) fn hold_all<'c, L>(takes: L) -> Result<(), RefusingCell>
 where
     L: Iterator<Item = Take<'c>> + Clone,
 {
     for (index, take) in takes.clone().enumerate() {
         if let Err(Short { free }) = take.cell.try_take(take.cost) {
             put_back(takes, index);
-            return Err(Refused { index, free });
+            return Err(RefusingCell { index, free });
         }
         planted!(CommitBeforeAll, { take.cell.commit(take.cost) });
     }
     Ok(())
 }
 
-/// Counts what is in the hand of the check as used: the last step of [`take_all`].
+/// Counts the held units as used. This is the last step of [`take_all`].
 #[inline]
 pub(crate) fn commit_all<'c>(takes: impl Iterator<Item = Take<'c>>) {
     planted!(CommitBeforeAll, { return });
@@ -76,26 +76,27 @@ pub(crate) fn commit_all<'c>(takes: impl Iterator<Item = Take<'c>>) {
     }
 }
 
-/// Says what would refuse these takes now, without taking: the first look of [`take_all`] alone.
+/// Checks whether every cell has enough units, without taking any. This is the first step of
+/// [`take_all`].
 ///
-/// For a caller with something slow to do before it takes, such as reading a clock: the cells
-/// arrive from memory meanwhile, and what plainly lacks units is refused before. Units seen here
-/// may be gone a moment later.
+/// It is useful before something slow, such as reading a clock. The cells are loaded into the cache
+/// meanwhile, and a check that visibly lacks units is refused early. The units may be gone a moment
+/// later.
 ///
 /// # Errors
-/// [`Refused`] with the first cell that has too few units free.
+/// Returns the first cell that has too few free units.
 #[inline]
-pub fn look_all<'c>(takes: impl Iterator<Item = Take<'c>>) -> Result<(), Refused> {
+pub fn look_all<'c>(takes: impl Iterator<Item = Take<'c>>) -> Result<(), RefusingCell> {
     for (index, take) in takes.enumerate() {
         let free = take.cell.free();
         if free < take.cost {
-            return Err(Refused { index, free });
+            return Err(RefusingCell { index, free });
         }
     }
     Ok(())
 }
 
-/// Puts back what the first `taken` of `takes` gave.
+/// Puts back the units of the first `taken` items of `takes`.
 #[cold]
 pub(crate) fn put_back<'c>(takes: impl Iterator<Item = Take<'c>>, taken: usize) {
     planted!(NoPutBack, { return });

@@ -4,10 +4,10 @@
 
 use crate::sync::{AtomicU64, Ordering, planted};
 
-/// Units admitted on one meter since the cell was made. 8 bytes; never falls.
+/// The units admitted on one meter since the cell was created, in 8 bytes.
 ///
-/// A check adds to it once, after [`take_all`](crate::take_all) has admitted it and before its
-/// answer leaves; the driver reports the growth.
+/// A check adds to it once, after [`take_all`](crate::take_all) has admitted it and before it is
+/// answered. The driver reports the increase.
 #[derive(Debug)]
 pub struct UsageCell {
     /// Written by admitted checks only.
@@ -23,10 +23,10 @@ impl UsageCell {
         }
     }
 
-    /// Counts `units` of an admitted check.
+    /// Counts the `units` of an admitted check.
     ///
-    /// It would wrap after 2⁶⁴ units on one edge boot; quota cells bound what is admitted far
-    /// below, and a meter without a quota counts requests or bytes.
+    /// The count would wrap after 2⁶⁴ units in one boot of an edge. Quotas are far below that, and
+    /// a meter without a quota counts requests or bytes.
     #[inline]
     pub fn add(&self, units: u64) {
         planted!(AddByStore, {
@@ -34,8 +34,8 @@ impl UsageCell {
             self.admitted.store(admitted + units, Ordering::Relaxed);
             return;
         });
-        // ORDERING: Relaxed: one step, and nothing is concluded from it about other cells: what was
-        // spent and what was used are different columns (loom_usage::adds_and_reads).
+        // ORDERING: Relaxed. The addition is atomic, and no reader relates it to another cell,
+        // because quotas and meters are reported separately (loom_usage::adds_and_reads).
         let admitted = self.admitted.fetch_add(units, Ordering::Relaxed);
         debug_assert!(admitted.checked_add(units).is_some(), "usage beyond u64");
     }

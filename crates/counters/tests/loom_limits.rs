@@ -9,7 +9,7 @@ use loom::thread;
 use std::iter::{empty, once};
 use tollgate_counters::planted::{Bug, assert_caught};
 use tollgate_counters::{
-    Contacts, LimitShort, PermitCell, Place, QuotaCell, RATES_MAX, RateCell, Share, Take,
+    CellShare, Contacts, LimitShort, PermitCell, Place, QuotaCell, RATES_MAX, RateCell, Take,
     TakePermits, TakeRate, take_limits,
 };
 
@@ -33,7 +33,7 @@ impl Cells {
         cells.contacts.extend(contact, 0, 1);
         cells.quota.deposit(1).unwrap();
         cells.permit.grant(contact, 1);
-        let share = Share {
+        let share = CellShare {
             refill: 0,
             cap: 1,
             contact,

@@ -9,7 +9,7 @@ use loom::sync::Arc;
 use loom::sync::atomic::{AtomicU64, Ordering};
 use loom::thread;
 use tollgate_counters::planted::{Bug, assert_caught};
-use tollgate_counters::{Contacts, MAX_TTL_NS, Place, RateCell, Share};
+use tollgate_counters::{CellShare, Contacts, MAX_TTL_NS, Place, RateCell};
 
 /// One unit a nanosecond.
 const FAST: u64 = 3_600_000_000_000;
@@ -38,7 +38,7 @@ impl Rate {
     }
 
     fn grant(&self, refill: u64, cap: u64, brings: u64) -> u64 {
-        let share = Share {
+        let share = CellShare {
             refill,
             cap,
             contact: contact(),

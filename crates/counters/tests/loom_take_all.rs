@@ -8,7 +8,7 @@ use loom::sync::Arc;
 use loom::thread;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tollgate_counters::planted::{Bug, assert_caught};
-use tollgate_counters::{QuotaCell, Refused, Take, take_all};
+use tollgate_counters::{QuotaCell, RefusingCell, Take, take_all};
 
 /// Cells that hold one unit each.
 fn cells<const N: usize>() -> Arc<[QuotaCell; N]> {
@@ -20,7 +20,7 @@ fn cells<const N: usize>() -> Arc<[QuotaCell; N]> {
 }
 
 /// Takes one unit of each cell that `order` names, in that order.
-fn take_one_each(cells: &[QuotaCell], order: &[usize]) -> Result<(), Refused> {
+fn take_one_each(cells: &[QuotaCell], order: &[usize]) -> Result<(), RefusingCell> {
     take_all(order.iter().map(|&index| Take {
         cell: &cells[index],
         cost: 1,
@@ -30,7 +30,7 @@ fn take_one_each(cells: &[QuotaCell], order: &[usize]) -> Result<(), Refused> {
 fn spawn_check<const N: usize>(
     cells: &Arc<[QuotaCell; N]>,
     order: &'static [usize],
-) -> thread::JoinHandle<Result<(), Refused>> {
+) -> thread::JoinHandle<Result<(), RefusingCell>> {
     let cells = Arc::clone(cells);
     thread::spawn(move || take_one_each(&*cells, order))
 }

@@ -49,8 +49,8 @@ pub mod types {
     pub use tollgate_core::{
         base::ids::{Boot, Incarnation, NodeId, Revision, SessionId, Slot, Units},
         base::time::LedgerTime,
-        catalog::{Allowance, LicenseStatus, Overage, Pace, Quota},
         model::account::{Environment, Name, NameError, Per},
+        model::catalog::{Allowance, LicenseStatus, Overage, Pace, Quota},
         model::credential::{Composed, RANDOM_BYTES, compose},
         model::identity::{AcceptedCredentials, IdentityProvider, SignatureAlgorithm, Verifier},
         model::public_key::PublicKeyError,

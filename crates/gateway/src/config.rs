@@ -1,7 +1,7 @@
 //! The `[http]`, `[grpc]` and `[proxy]` sections of an edge's configuration file.
 
 use crate::auth::oauth::OAuthConfig;
-use crate::auth::signature::Policy;
+use crate::auth::signature::SignaturePolicy;
 use crate::features::Features;
 use crate::guard::{
     AbuseGuard, HeaderRules, MANY_NETWORKS_DEFAULT, PenaltyBoxConfig, SettingError, TestKeys,
@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use tollgate_core::base::duration;
-use tollgate_http::Limits;
+use tollgate_http::ListenerLimits;
 
 /// The longest value of any timeout or delay in these sections.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -153,7 +153,7 @@ fn many_networks_default() -> u32 {
 }
 
 fn signature_max_age() -> Duration {
-    Policy::DEFAULT_MAX_AGE
+    SignaturePolicy::DEFAULT_MAX_AGE
 }
 
 impl GatewayConfig {
@@ -227,8 +227,8 @@ impl HttpSettings {
         Ok(guard)
     }
 
-    pub(crate) fn limits(&self, connections: usize) -> Limits {
-        Limits {
+    pub(crate) fn limits(&self, connections: usize) -> ListenerLimits {
+        ListenerLimits {
             connections,
             idle_timeout: self.idle_timeout,
             drain_timeout: self.drain_timeout,

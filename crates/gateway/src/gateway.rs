@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tollgate_edge::Edge;
-use tollgate_http::{Limits, Listener};
+use tollgate_http::{Listener, ListenerLimits};
 
 /// Why a [`Gateway`] cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -81,7 +81,7 @@ impl Gateway {
         let proxy = config.proxy.as_ref().map(|proxy| {
             // Each client needs a second descriptor for the upstream, and idle ones stay in a pool.
             let pooled = descriptors / 5;
-            let limits = Limits {
+            let limits = ListenerLimits {
                 connections: 2 * pooled,
                 idle_timeout: proxy.idle_timeout,
                 ..limits

@@ -20,13 +20,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection may be quiet before TCP probes whether the server is still there.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
-pub(crate) type Client<B> = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, B>;
+pub(crate) type ProviderClient<B> =
+    hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, B>;
 
 /// Builds an HTTP/1.1 client that trusts `roots`, and keeps at most `pooled` idle connections to a host.
 pub(crate) fn build<B: Body<Data: Send> + Send>(
     roots: RootCertStore,
     pooled: usize,
-) -> Result<Client<B>, rustls::Error> {
+) -> Result<ProviderClient<B>, rustls::Error> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);

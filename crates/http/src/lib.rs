@@ -1,7 +1,7 @@
 //! The HTTP server code that the node's admin API and the gateway's adapters share.
 //!
 //! * [`Listener`] accepts connections, limits their number and drains them at shutdown.
-//! * [`Protocol`] serves HTTP/1.1 and HTTP/2 on one connection, which may be inside TLS.
+//! * [`HttpProtocol`] serves HTTP/1.1 and HTTP/2 on one connection, which may be inside TLS.
 //! * [`Problem`] is an error response in the form of RFC 9457.
 //! * [`metrics`] builds the page that Prometheus scrapes.
 //!
@@ -18,7 +18,7 @@ mod problem;
 mod protocol;
 mod socket;
 
-pub use listener::{Accepted, Limits, Listener, LocalAddr, Slots};
+pub use listener::{AcceptedConnection, Listener, ListenerLimits, LocalAddr, Slots};
 pub use problem::Problem;
-pub use protocol::Protocol;
+pub use protocol::HttpProtocol;
 pub use socket::Socket;

@@ -1,6 +1,6 @@
 //! The accept loop that every HTTP listener runs, with its connection limit and graceful shutdown.
 
-use crate::protocol::Protocol;
+use crate::protocol::HttpProtocol;
 use crate::socket::Socket;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
@@ -31,7 +31,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// How a listener treats its connections.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct ListenerLimits {
     /// Open connections. Further ones wait in the backlog.
     pub connections: usize,
     /// How long a peer may take to send a request's headers, or go without reading a response.
@@ -56,7 +56,7 @@ impl Slots {
 }
 
 /// A connection that [`Listener::run`] has accepted.
-pub struct Accepted {
+pub struct AcceptedConnection {
     /// The connection. It counts against the listener's limit until it is dropped.
     pub socket: Socket,
     /// The peer's address.
@@ -74,7 +74,7 @@ pub struct LocalAddr(pub SocketAddr);
 pub struct Listener {
     tcp: TcpListener,
     address: SocketAddr,
-    limits: Limits,
+    limits: ListenerLimits,
     slots: Slots,
 }
 
@@ -83,7 +83,7 @@ impl Listener {
     ///
     /// # Errors
     /// Returns the system's error if the address cannot be bound.
-    pub fn bind(address: SocketAddr, limits: Limits) -> io::Result<Self> {
+    pub fn bind(address: SocketAddr, limits: ListenerLimits) -> io::Result<Self> {
         let socket = match address {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -127,7 +127,7 @@ impl Listener {
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
         S: Clone + Send + 'static,
     {
-        let protocol = Protocol {
+        let protocol = HttpProtocol {
             head_timeout: self.limits.idle_timeout,
             head_bytes_max: Some(HEAD_BYTES_MAX),
             streams_max: STREAMS_MAX,
@@ -135,7 +135,7 @@ impl Listener {
             ping_timeout: PING_TIMEOUT,
         };
         let bound = self.address;
-        let handle = move |Accepted {
+        let handle = move |AcceptedConnection {
                                socket,
                                peer,
                                mut stopping,
@@ -159,9 +159,12 @@ impl Listener {
     /// waits up to the drain timeout for the connections to close, and aborts the remaining tasks.
     ///
     /// Use this instead of [`Listener::serve`] to do something before HTTP begins, such as a TLS
-    /// handshake, and then call [`Protocol::serve`].
-    pub async fn run<F>(self, mut handle: impl FnMut(Accepted) -> F, stop: impl Future<Output = ()>)
-    where
+    /// handshake, and then call [`HttpProtocol::serve`].
+    pub async fn run<F>(
+        self,
+        mut handle: impl FnMut(AcceptedConnection) -> F,
+        stop: impl Future<Output = ()>,
+    ) where
         F: Future<Output = ()> + Send + 'static,
     {
         let (stop_connections, stopping) = watch::channel(());
@@ -175,7 +178,7 @@ impl Listener {
             while connections.try_join_next().is_some() {}
             match accepted {
                 Ok((stream, peer, slot)) => {
-                    connections.spawn(handle(Accepted {
+                    connections.spawn(handle(AcceptedConnection {
                         socket: Socket::new(stream, slot, self.limits.idle_timeout),
                         peer,
                         stopping: stopping.clone(),
@@ -230,7 +233,7 @@ mod tests {
 
     /// A listener whose only slot is taken by a peer that sends `said` and then nothing.
     async fn full(said: &[u8]) -> (Served, TcpStream) {
-        let limits = Limits {
+        let limits = ListenerLimits {
             connections: 1,
             idle_timeout: IDLE,
             drain_timeout: Duration::from_secs(1),

@@ -9,10 +9,10 @@ use serde_json::{Map, Value};
 ///
 /// A problem must never quote a credential.
 #[derive(Debug)]
-pub struct Problem(Box<Contents>);
+pub struct Problem(Box<ProblemBody>);
 
 #[derive(Debug, Serialize)]
-struct Contents {
+struct ProblemBody {
     #[serde(rename = "type")]
     kind: &'static str,
     title: &'static str,
@@ -52,7 +52,7 @@ impl Problem {
         title: &'static str,
         detail: impl Into<String>,
     ) -> Self {
-        Self(Box::new(Contents {
+        Self(Box::new(ProblemBody {
             kind,
             title,
             status: status.as_u16(),

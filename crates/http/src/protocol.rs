@@ -14,7 +14,7 @@ use tower::{Service, ServiceExt};
 
 /// The HTTP limits and timeouts of a connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Protocol {
+pub struct HttpProtocol {
     /// How long a peer may take to send its first bytes, and the headers of an HTTP/1.1 request.
     pub head_timeout: Duration,
     /// The maximum size of a request's headers. `None` keeps hyper's defaults.
@@ -27,7 +27,7 @@ pub struct Protocol {
     pub ping_timeout: Duration,
 }
 
-impl Protocol {
+impl HttpProtocol {
     /// Serves requests until the connection ends. Once `close` completes, running requests are
     /// finished and no new ones are taken.
     ///

@@ -4,9 +4,9 @@
 //! misspelled key does not silently get its default. `docs/reference/configuration.md` describes
 //! every key.
 
-use crate::raft::Settings;
+use crate::raft::RaftSettings;
 use crate::raft::members::MEMBERS_MAX;
-use crate::storage::{Identity, StoreConfig};
+use crate::storage::{DirectoryIdentity, StoreConfig};
 use serde::{Deserialize, Deserializer, de};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -255,7 +255,7 @@ fn either(key: &str, string: Option<Millis>, ms: Option<u64>) -> Result<Option<u
 
 /// Why a configuration is invalid.
 #[derive(Debug, thiserror::Error)]
-pub enum ConfigError {
+pub enum NodeConfigError {
     /// The file cannot be read.
     #[error("cannot read the configuration {}: {source}", path.display())]
     Read {
@@ -296,8 +296,8 @@ impl ServerConfig {
     /// Reads and checks a file; relative paths in it become relative to its directory.
     ///
     /// # Errors
-    /// [`ConfigError`].
-    pub fn load(path: &Path) -> Result<Self, ConfigError> {
+    /// [`NodeConfigError`].
+    pub fn load(path: &Path) -> Result<Self, NodeConfigError> {
         let base = path.parent().unwrap_or(Path::new(""));
         Self::load_with(path, base, |text| {
             toml::from_str(text).map_err(|error| error.to_string())
@@ -308,25 +308,25 @@ impl ServerConfig {
     /// settings from elsewhere. Relative paths start at `base`.
     ///
     /// # Errors
-    /// [`ConfigError`].
+    /// [`NodeConfigError`].
     pub fn load_with(
         path: &Path,
         base: &Path,
         parse: impl FnOnce(&str) -> Result<Self, String>,
-    ) -> Result<Self, ConfigError> {
-        let failed = |source| ConfigError::Read {
+    ) -> Result<Self, NodeConfigError> {
+        let failed = |source| NodeConfigError::Read {
             path: path.to_owned(),
             source,
         };
         let found = std::fs::metadata(path).map_err(failed)?.len();
         if found > CONFIG_BYTES_MAX {
-            return Err(ConfigError::TooLarge {
+            return Err(NodeConfigError::TooLarge {
                 path: path.to_owned(),
                 found,
             });
         }
         let text = std::fs::read_to_string(path).map_err(failed)?;
-        let mut config = parse(&text).map_err(|reason| ConfigError::Toml {
+        let mut config = parse(&text).map_err(|reason| NodeConfigError::Toml {
             path: path.to_owned(),
             reason: reason.trim_end().to_owned(),
         })?;
@@ -360,11 +360,11 @@ impl ServerConfig {
     /// Checks the values against each other.
     ///
     /// # Errors
-    /// [`ConfigError::Value`] for the first that cannot be.
-    pub fn validate(&self) -> Result<(), ConfigError> {
+    /// [`NodeConfigError::Value`] for the first that cannot be.
+    pub fn validate(&self) -> Result<(), NodeConfigError> {
         let wrong = |field: &str, found: &dyn std::fmt::Display, expected: &str| {
             let (field, found) = (field.to_owned(), format!("`{found}`"));
-            Err(ConfigError::Value {
+            Err(NodeConfigError::Value {
                 field,
                 found,
                 expected: expected.to_owned(),
@@ -444,21 +444,21 @@ impl ServerConfig {
 
     /// Raft's settings.
     #[must_use]
-    pub fn raft_settings(&self) -> Settings {
-        Settings {
+    pub fn raft_settings(&self) -> RaftSettings {
+        RaftSettings {
             heartbeat_ms: self.raft.heartbeat_ms,
             election_min_ms: self.raft.election_min_ms,
             election_max_ms: self.raft.election_max_ms,
             snapshot_entries: self.raft.snapshot_entries,
             keep_entries: KEEP_ENTRIES,
-            ..Settings::default()
+            ..RaftSettings::default()
         }
     }
 
     /// How the data directory is opened.
     #[must_use]
     pub fn store_config(&self, incarnation: Incarnation) -> StoreConfig {
-        let identity = Identity {
+        let identity = DirectoryIdentity {
             cluster: self.cluster.clone(),
             incarnation: incarnation.0,
             node: self.node,

@@ -27,14 +27,16 @@ mod delivery;
 pub mod issuer;
 pub mod machine;
 pub mod raft;
+pub mod raft_types;
 pub mod server;
 pub mod service;
 pub mod storage;
 
-// The paths under which these modules were released.
+// The paths under which these modules were released. This workspace uses only the full paths.
 pub use base::{clock, fatal, pepper};
 pub use cluster::{
     confirm, coordinator, digest_check as digests, failure_detector as detector, joining,
 };
 pub use issuer::{self as issuer_task, handover, outgoing};
-pub use raft::{batch, consensus, members};
+pub use raft::{consensus, members};
+pub use raft_types::batch;

@@ -10,24 +10,24 @@
 //! well under a millisecond, whatever the ledger's size, and never across an await.
 
 use crate::base::fatal;
-use crate::raft::batch::Batch;
-use crate::storage::{self, Change, CommandCheck, Machine, Records, RestoreError, SharedMachine};
+use crate::raft_types::batch::{Batch, COMMAND_BYTES_MAX};
+use crate::storage::{
+    self, CommandCheck, Machine, MachineRestoreError, RecordChange, SharedMachine, StoredRecords,
+};
 use serde::Serialize;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Deref, Range};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tollgate_core::base::ids::{Incarnation, NodeId};
-use tollgate_core::ledger::admin;
 use tollgate_core::ledger::billing::stored::BillingKey;
 use tollgate_core::ledger::records::{self, Record, RecordKey};
 use tollgate_core::ledger::{Alarm, Ledger};
+use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::audit::AuditEntry;
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_wire::codec;
-
-pub use crate::raft::consensus::COMMAND_BYTES_MAX;
 
 /// Digests of the last entries kept to be compared with other nodes.
 pub const DIGESTS_MAX: usize = 4096;
@@ -250,11 +250,11 @@ impl Machine for LedgerMachine {
         self.ledger.digest()
     }
 
-    fn take_dirty(&mut self) -> Vec<Change> {
+    fn take_dirty(&mut self) -> Vec<RecordChange> {
         self.capture_dirty()()
     }
 
-    fn capture_dirty(&mut self) -> Box<dyn FnOnce() -> Vec<Change>> {
+    fn capture_dirty(&mut self) -> Box<dyn FnOnce() -> Vec<RecordChange>> {
         let keys = self.ledger.take_dirty();
         let records: Vec<_> = keys.iter().map(|key| self.ledger.record(key)).collect();
         Box::new(move || {
@@ -291,11 +291,15 @@ impl Machine for LedgerMachine {
         std::mem::take(&mut self.audit)
     }
 
-    fn restore(&mut self, records: Records<'_>, digest: u128) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        records: StoredRecords<'_>,
+        digest: u128,
+    ) -> Result<(), MachineRestoreError> {
         let mut failure = None;
         let decoded = records.map_while(|record| {
             record
-                .map_err(RestoreError::from)
+                .map_err(MachineRestoreError::from)
                 .and_then(decode_record)
                 .map_err(|error| failure = Some(error))
                 .ok()
@@ -305,18 +309,20 @@ impl Machine for LedgerMachine {
             return Err(error);
         }
         let ledger = restored.map_err(|error| match error {
-            records::RestoreError::Newer { found, known } => RestoreError::Newer { found, known },
-            error => RestoreError::Record(error.to_string()),
+            records::RestoreError::Newer { found, known } => {
+                MachineRestoreError::Newer { found, known }
+            }
+            error => MachineRestoreError::Record(error.to_string()),
         })?;
         if ledger.cluster_version() > self.supported_version {
-            return Err(RestoreError::Newer {
+            return Err(MachineRestoreError::Newer {
                 found: ledger.cluster_version(),
                 known: self.supported_version,
             });
         }
         let found = ledger.digest();
         if found != digest {
-            return Err(RestoreError::Digest {
+            return Err(MachineRestoreError::Digest {
                 found,
                 expected: digest,
             });
@@ -353,7 +359,7 @@ fn decode_command(bytes: &[u8], supported: u32) -> Result<Command, String> {
     let command = codec::decode::<Command, COMMAND_BUDGET>(bytes)
         .map_err(|error| format!("this build cannot read ({error})"))?;
     if let Command::Admin(admin) = &command
-        && let admin::Change::RaiseClusterVersion { to } = admin.change
+        && let Change::RaiseClusterVersion { to } = admin.change
         && to > supported
     {
         return Err(format!(
@@ -365,8 +371,8 @@ fn decode_command(bytes: &[u8], supported: u32) -> Result<Command, String> {
 
 pub(crate) fn decode_record(
     (key, content): (Vec<u8>, Vec<u8>),
-) -> Result<(RecordKey, Record), RestoreError> {
-    let damaged = |error: codec::DecodeError| RestoreError::Record(error.to_string());
+) -> Result<(RecordKey, Record), MachineRestoreError> {
+    let damaged = |error: codec::DecodeError| MachineRestoreError::Record(error.to_string());
     let key = codec::decode::<RecordKey, RECORD_BUDGET>(&key).map_err(damaged)?;
     let record = codec::decode::<Record, RECORD_BUDGET>(&content).map_err(damaged)?;
     Ok((key, record))
@@ -456,9 +462,9 @@ pub(crate) mod tests {
     use serde_bytes::Bytes;
     use tollgate_core::base::ids::{Boot, Nonce};
     use tollgate_core::base::time::LedgerTime;
-    use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
     use tollgate_core::model::account::Name;
     use tollgate_core::model::calendar::StatedCalendar;
+    use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
     use tollgate_core::protocol::command::OpenNode;
 
     fn batch(commands: &[Vec<u8>]) -> Vec<u8> {
@@ -609,11 +615,11 @@ pub(crate) mod tests {
         let wrong = other.restore(&mut records.into_iter().map(Ok), 1);
         assert!(matches!(
             wrong,
-            Err(RestoreError::Digest { expected: 1, .. })
+            Err(MachineRestoreError::Digest { expected: 1, .. })
         ));
         let garbage = [(vec![99], vec![99])];
         let wrong = other.restore(&mut garbage.into_iter().map(Ok), 1);
-        assert!(matches!(wrong, Err(RestoreError::Record(_))));
+        assert!(matches!(wrong, Err(MachineRestoreError::Record(_))));
         assert_eq!(
             Machine::digest(&other),
             Machine::digest(&one),

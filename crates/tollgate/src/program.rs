@@ -3,7 +3,7 @@
 //! It is part of the library so that the end-to-end tests can run the same program without
 //! compiling it twice.
 
-use crate::cli::args::{Cli, Command};
+use crate::cli::args::{Cli, CliCommand};
 use crate::cli::logging::Log;
 use crate::cli::output::{self, Exit, Failure};
 use crate::cli::terminal::is_active;
@@ -35,7 +35,7 @@ pub fn main() -> ExitCode {
 pub fn main_up_to_version(version: u32) -> ExitCode {
     let cli = parse(std::env::args_os().collect());
     let default = match cli.command {
-        Command::Dev(_) => LOG_DEV,
+        CliCommand::Dev(_) => LOG_DEV,
         _ => LOG_DEFAULT,
     };
     let log = Log::start(default, cli.color);
@@ -103,52 +103,54 @@ fn completions(shell: Shell) -> Result<(), Failure> {
 
 fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
     match &cli.command {
-        Command::Dev(args) => on_runtime(commands::dev::run(cli.output, args)),
-        Command::Init(args) => commands::init::run(cli.output, args),
-        Command::Demo(args) => on_runtime(commands::demo::run(cli.output, args)),
-        Command::Server(args) => on_runtime(commands::server::run_up_to_version(args, version)),
-        Command::Edge(args) => on_runtime(commands::edge::run(args)),
-        Command::Certs(args) => commands::certs::run(cli.output, args),
-        Command::Backtest(args) => commands::backtest::run(cli.output, args),
-        Command::Chaos(args) => on_runtime(commands::chaos::run(cli.output, args)),
-        Command::Replay(args) => on_runtime(commands::replay::run(cli.output, args)),
-        Command::Apply(args) => on_runtime(commands::apply::apply(cli.output, args)),
-        Command::Export(args) => on_runtime(commands::export::run(cli.output, args)),
-        Command::Import { command } => commands::import::run(cli.output, command),
-        Command::Signup(args) => on_runtime(commands::resources::signup::run(cli.output, args)),
-        Command::Customer { command } => {
+        CliCommand::Dev(args) => on_runtime(commands::dev::run(cli.output, args)),
+        CliCommand::Init(args) => commands::init::run(cli.output, args),
+        CliCommand::Demo(args) => on_runtime(commands::demo::run(cli.output, args)),
+        CliCommand::Server(args) => on_runtime(commands::server::run_up_to_version(args, version)),
+        CliCommand::Edge(args) => on_runtime(commands::edge::run(args)),
+        CliCommand::Certs(args) => commands::certs::run(cli.output, args),
+        CliCommand::Backtest(args) => commands::backtest::run(cli.output, args),
+        CliCommand::Chaos(args) => on_runtime(commands::chaos::run(cli.output, args)),
+        CliCommand::Replay(args) => on_runtime(commands::replay::run(cli.output, args)),
+        CliCommand::Apply(args) => on_runtime(commands::apply::apply(cli.output, args)),
+        CliCommand::Export(args) => on_runtime(commands::export::run(cli.output, args)),
+        CliCommand::Import { command } => commands::import::run(cli.output, command),
+        CliCommand::Signup(args) => on_runtime(commands::resources::signup::run(cli.output, args)),
+        CliCommand::Customer { command } => {
             on_runtime(commands::resources::customer::run(cli.output, command))
         }
-        Command::License { command } => {
+        CliCommand::License { command } => {
             on_runtime(commands::resources::license::run(cli.output, command))
         }
-        Command::Plan { command } => {
+        CliCommand::Plan { command } => {
             on_runtime(commands::resources::plan::run(cli.output, command))
         }
-        Command::Key { command } => on_runtime(commands::key::run(cli.output, command)),
-        Command::Seat { command } => on_runtime(commands::seat::run(cli.output, command)),
-        Command::Node { command } => on_runtime(commands::node::run(cli.output, command)),
-        Command::Explain(args) => on_runtime(commands::explain::run(cli.output, args)),
-        Command::Cluster { command } => on_runtime(commands::cluster::run(cli.output, command)),
-        Command::Backup { command } => commands::backup::run(cli.output, command),
-        Command::Deploy(command) => commands::deploy::run(cli.output, command),
-        Command::Usage(args) => on_runtime(commands::usage::run(cli.output, args)),
-        Command::Statement(args) => on_runtime(commands::statement::run(cli.output, args)),
-        Command::Accounts(args) => on_runtime(commands::inspect::accounts(cli.output, args)),
-        Command::Credit { command } => on_runtime(commands::credit::run(cli.output, command)),
-        Command::Events(args) => on_runtime(commands::events::run(cli.output, args)),
-        Command::Sink { command } => on_runtime(commands::delivery::sink(cli.output, command)),
-        Command::Webhook { command } => {
+        CliCommand::Key { command } => on_runtime(commands::key::run(cli.output, command)),
+        CliCommand::Seat { command } => on_runtime(commands::seat::run(cli.output, command)),
+        CliCommand::Node { command } => on_runtime(commands::node::run(cli.output, command)),
+        CliCommand::Explain(args) => on_runtime(commands::explain::run(cli.output, args)),
+        CliCommand::Cluster { command } => on_runtime(commands::cluster::run(cli.output, command)),
+        CliCommand::Backup { command } => commands::backup::run(cli.output, command),
+        CliCommand::Deploy(command) => commands::deploy::run(cli.output, command),
+        CliCommand::Usage(args) => on_runtime(commands::usage::run(cli.output, args)),
+        CliCommand::Statement(args) => on_runtime(commands::statement::run(cli.output, args)),
+        CliCommand::Accounts(args) => on_runtime(commands::inspect::accounts(cli.output, args)),
+        CliCommand::Credit { command } => on_runtime(commands::credit::run(cli.output, command)),
+        CliCommand::Events(args) => on_runtime(commands::events::run(cli.output, args)),
+        CliCommand::Sink { command } => on_runtime(commands::delivery::sink(cli.output, command)),
+        CliCommand::Webhook { command } => {
             on_runtime(commands::delivery::webhook(cli.output, command))
         }
-        Command::WriteOff(args) => on_runtime(commands::write_off::run(cli.output, args)),
-        Command::Token { command } => on_runtime(commands::access::token::run(cli.output, command)),
-        Command::Change { command } => {
+        CliCommand::WriteOff(args) => on_runtime(commands::write_off::run(cli.output, args)),
+        CliCommand::Token { command } => {
+            on_runtime(commands::access::token::run(cli.output, command))
+        }
+        CliCommand::Change { command } => {
             on_runtime(commands::access::change::run(cli.output, command))
         }
-        Command::Audit { command } => on_runtime(commands::audit::run(cli.output, command)),
-        Command::Completions { shell } => completions(*shell),
-        Command::Status(args) => on_runtime(commands::inspect::status(cli.output, args)),
+        CliCommand::Audit { command } => on_runtime(commands::audit::run(cli.output, command)),
+        CliCommand::Completions { shell } => completions(*shell),
+        CliCommand::Status(args) => on_runtime(commands::inspect::status(cli.output, args)),
     }
 }
 

@@ -10,9 +10,9 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// A page in the making.
 #[derive(Debug, Default)]
-pub struct Page(String);
+pub struct ExpositionPage(String);
 
-impl Page {
+impl ExpositionPage {
     /// The head of a family whose lines follow; `kind` is `gauge`, `counter` or `histogram`.
     pub fn family(&mut self, name: &str, kind: &str, help: &str) {
         self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));

@@ -9,7 +9,7 @@ use super::catalog;
 use std::collections::BTreeMap;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::usage::USAGE_HOURLY_HOURS;
+use tollgate_core::ledger::accounts::usage::USAGE_HOURLY_HOURS;
 use tollgate_core::protocol::command::UsageLine;
 
 /// The name of this check.

@@ -8,11 +8,10 @@ use super::calendar::Counter;
 use super::naive::NaiveRow;
 use super::scenario::Scenario;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::catalog::Overage;
-use tollgate_core::catalog::model::QUOTA_MAX;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::events::EventKind;
+use tollgate_core::ledger::tables::events::EventKind;
 use tollgate_core::model::account::AccountId;
+use tollgate_core::model::catalog::{Overage, QUOTA_MAX};
 
 /// Stands for the start of overage where an event has a percentage.
 const OVERAGE: u8 = 0;

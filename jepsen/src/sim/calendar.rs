@@ -6,7 +6,8 @@
 use super::catalog;
 use super::scenario::LimitSpec;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::model::account::{AccountId, Window, WindowId};
+use tollgate_core::model::account::{AccountId, WindowId};
+use tollgate_core::model::window::Window;
 
 pub(super) const HOUR_MS: u64 = 3_600_000;
 

@@ -10,20 +10,21 @@ use super::scenario::{LimitSpec, PLANS, Scenario};
 use super::shares::Limits;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
-use tollgate_core::catalog::{
-    Allowance, Limit, OnSwitch, OnUnavailable, Pace, PepperId, Quota, SecretMac,
-};
-use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
 use tollgate_core::model::account::{
     AccountId, AccountParts, Environment, Name, Per, Subject, WindowId,
 };
-use tollgate_core::model::calendar::{StatedCalendar, Zone, ZoneRule};
+use tollgate_core::model::calendar::{StatedCalendar, Zone};
+use tollgate_core::model::catalog::{
+    Allowance, Limit, OnSwitch, OnUnavailable, Pace, PepperId, Quota, SecretMac,
+};
+use tollgate_core::model::principal::PrincipalLimit;
 use tollgate_core::model::rate::Rate;
 use tollgate_core::model::terms::{AfterCrash, LimitTerms, Meter, PlanTerms};
+use tollgate_core::model::zone::ZoneRule;
+use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::credit::{Expiry, NewCredit};
 use tollgate_core::protocol::item::TaggedItem;
-use tollgate_core::protocol::message::PrincipalLimit;
 use tollgate_core::protocol::version::CLUSTER_VERSION;
 
 /// The meter of every limit, except for quotas in runs with the licensing model.

@@ -94,7 +94,7 @@ impl SimCell {
     }
 }
 
-impl lessee::Cell for SimCell {
+impl lessee::LesseeCell for SimCell {
     fn deposit(&self, units: Units) {
         self.change(self.0.free.get() + units);
     }

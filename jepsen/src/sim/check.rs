@@ -7,7 +7,7 @@ use super::shares::Wants;
 use super::situations::Situation;
 use super::windows::Open;
 use super::world::{Event, World};
-use tollgate_core::quota::lessee::Cell as _;
+use tollgate_core::quota::lessee::LesseeCell as _;
 
 /// How long a client waits.
 const DEADLINE_MS: u64 = 1500;

@@ -25,7 +25,7 @@ use tollgate_core::model::account::{AccountId, Name};
 use tollgate_core::model::tariff::Tariff;
 use tollgate_core::protocol::command::{OpenSession, OpenSessionReply};
 use tollgate_core::protocol::message::{SharesOutcome, SlotOutcome, SlotShares};
-use tollgate_core::quota::lessee::{Cell as _, Lessee, Output};
+use tollgate_core::quota::lessee::{Lessee, LesseeCell as _, LesseeOutput};
 use tollgate_core::quota::reporter::Reporter;
 use tollgate_core::shares::drift::Marks;
 
@@ -387,7 +387,7 @@ impl World {
             let node =
                 |id: tollgate_core::base::ids::NodeId| usize::try_from(id.0 - 1).unwrap_or(0);
             match output {
-                Output::Lease { to, lease } => {
+                LesseeOutput::Lease { to, lease } => {
                     if edge.links[node(to)].boot.is_some() {
                         self.surrenders(number, node(to), &lease);
                         self.send(
@@ -397,10 +397,10 @@ impl World {
                         );
                     }
                 }
-                Output::Held { to, held } => {
+                LesseeOutput::Held { to, held } => {
                     self.send(Actor::Edge(number), Actor::Node(node(to)), Wire::Held(held));
                 }
-                Output::Fenced => self.open_again(number),
+                LesseeOutput::Fenced => self.open_again(number),
             }
         }
     }

@@ -16,7 +16,7 @@ use tollgate_core::ledger::Ledger;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::model::terms::UNCAPPED;
 use tollgate_core::quota::issuer::Issuer;
-use tollgate_core::quota::lessee::Cell as _;
+use tollgate_core::quota::lessee::LesseeCell as _;
 
 /// How long the cluster has to settle everything once all is healed.
 const SETTLE_MS: u64 = 30_000;

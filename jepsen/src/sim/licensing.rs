@@ -10,7 +10,7 @@ use super::scenario::Scenario;
 use super::windows::Open;
 use super::world::{Event, World};
 use std::rc::Rc;
-use tollgate_core::catalog::Overage;
+use tollgate_core::model::catalog::Overage;
 use tollgate_core::model::tariff::{Charge, Needs, Stage, Tariff};
 use tollgate_core::model::terms::UNCAPPED;
 

@@ -13,7 +13,7 @@ use tollgate_core::base::ids::{Boot, Seq, SessionId};
 use tollgate_core::model::account::Environment;
 use tollgate_core::protocol::command::{ReportReply, UsageLine};
 use tollgate_core::protocol::message::SessionAnswer;
-use tollgate_core::quota::lessee::Cell as _;
+use tollgate_core::quota::lessee::LesseeCell as _;
 use tollgate_core::quota::reporter::{self, JournalRecord, Reporter};
 
 /// How often use that is in no report is written to the journal.
@@ -210,9 +210,9 @@ impl World {
                     edge.journal.append(JournalRecord::Acknowledged(*last_seq));
                 }
             }
-            Some(reporter::Event::Fenced) => self.open_again(number),
+            Some(reporter::ReporterEvent::Fenced) => self.open_again(number),
             // A late copy of a report that was settled met the closed session.
-            Some(reporter::Event::SessionLost) if edge.leaving && reporter.is_settled() => {
+            Some(reporter::ReporterEvent::SessionLost) if edge.leaving && reporter.is_settled() => {
                 self.left(number);
             }
             Some(event) => {

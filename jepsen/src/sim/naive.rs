@@ -15,8 +15,8 @@ use super::refunds::Refunds;
 use std::collections::{BTreeMap, BTreeSet};
 use tollgate_core::base::ids::{Boot, Epoch, NodeId, Nonce, Seq, SessionId, Slot};
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::ledger::admin::{AdminCommand, Change};
 use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::admin::{AdminCommand, Change};
 use tollgate_core::protocol::command::{
     Assign, AssignReply, CloseSession, Command, Entry, LineOutcome, OpenNode, OpenNodeReply,
     OpenSession, OpenSessionReply, Position, PositionOutcome, PositionReply, Reply, Report,

@@ -19,7 +19,7 @@ use tollgate_core::base::ids::{
 };
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::catalog::Refusal;
+use tollgate_core::catalog::CallerRefusal;
 use tollgate_core::cluster::guarded_clock::GuardedClock;
 use tollgate_core::cluster::placement::{self, Released};
 use tollgate_core::ledger::Ledger;
@@ -29,7 +29,7 @@ use tollgate_core::protocol::command::{
 };
 use tollgate_core::protocol::message::{LeaseAnswer, SessionAnswer};
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::quota::issuer::{Issuer, Output, ResolveLease};
+use tollgate_core::quota::issuer::{Issuer, IssuerOutput, ResolveLease};
 use tollgate_core::shares::divider::Divider;
 
 /// Pause between two looks of an issuer at its accounts.
@@ -574,12 +574,12 @@ impl World {
                 return;
             };
             match output {
-                Output::Propose(position) => {
+                IssuerOutput::Propose(position) => {
                     self.propose(number, Asker::Node, Command::Position(position));
                 }
-                Output::Answer(answer) => self.answer(number, answer),
-                Output::Tick => self.propose(number, Asker::Node, Command::Tick),
-                Output::Recall { to, recall } => {
+                IssuerOutput::Answer(answer) => self.answer(number, answer),
+                IssuerOutput::Tick => self.propose(number, Asker::Node, Command::Tick),
+                IssuerOutput::Recall { to, recall } => {
                     if let Some(contact) = self.nodes[number].contacts.get(&to).copied() {
                         self.send_to_contact(number, contact, Wire::Recall(recall));
                     }
@@ -799,7 +799,7 @@ impl World {
         let key = catalog::key(customer);
         let catalog = node.ledger.catalog();
         let found = catalog.caller_of_key(key.as_str(), node.ledger_time(mono));
-        let is_revoked = proved && matches!(found, Err(Refusal::Revoked));
+        let is_revoked = proved && matches!(found, Err(CallerRefusal::Revoked));
         let (who, terms) = found.ok().filter(|_| proved).unzip();
         let limits = who.iter().flat_map(|who| &who.limits);
         let accounts: Vec<_> = limits.map(|limit| limit.account.clone()).collect();

@@ -7,8 +7,8 @@
 use super::calendar::{Counter, Span};
 use super::naive::EARLY_MS;
 use std::collections::BTreeMap;
-use tollgate_core::catalog::OnSwitch;
 use tollgate_core::model::account::Name;
+use tollgate_core::model::catalog::OnSwitch;
 
 /// A license that goes to another plan.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use tollgate_core::base::ids::Boot;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::command::{Command, Entry};
 use tollgate_core::protocol::message::Recall;
-use tollgate_core::quota::lessee::Cell as _;
+use tollgate_core::quota::lessee::LesseeCell as _;
 
 /// What the observer knows about crashes and refunds.
 #[derive(Default)]

@@ -12,8 +12,8 @@ use super::network::Profile;
 use super::rng::Rng;
 use super::shares;
 use super::wall::ClocksSet;
-use tollgate_core::catalog::Overage;
-use tollgate_core::model::account::Window;
+use tollgate_core::model::catalog::Overage;
+use tollgate_core::model::window::Window;
 
 /// The limits a run draws from.
 const LIMITS: [u64; 6] = [1, 3, 100, 100, 1000, 1_000_000];

@@ -6,8 +6,8 @@
 
 use super::scenario::PLANS;
 use super::world::{Event, World};
-use tollgate_core::catalog::OnSwitch;
-use tollgate_core::model::account::Window;
+use tollgate_core::model::catalog::OnSwitch;
+use tollgate_core::model::window::Window;
 
 impl World {
     /// One license goes to another plan, and the next one's time.

@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::{AccountId, Name};
-use tollgate_core::protocol::message::Principal;
-use tollgate_core::quota::lessee::{Cell as _, Fate};
+use tollgate_core::model::principal::Principal;
+use tollgate_core::quota::lessee::{Fate, LesseeCell as _};
 
 /// Units of the next window are asked for from so long before it begins.
 const EARLY_MS: u64 = 60_000;

@@ -7,11 +7,11 @@ use super::network::Actor;
 use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, LeaseNo, Revision, Seq, SessionId, Units};
 use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::principal::Principal;
 use tollgate_core::model::terms::CallerTerms;
 use tollgate_core::protocol::command::{Command, OpenSession, OpenSessionReply, Reply, Report};
 use tollgate_core::protocol::message::{
-    Demand, Held, Lease, LeaseAnswer, Principal, Recall, Route, SessionAnswer, Shares, SlotAnswer,
-    Standing,
+    Demand, Held, Lease, LeaseAnswer, Recall, Route, SessionAnswer, Shares, SlotAnswer, Standing,
 };
 
 /// A message on its way between two processes; dropped when its receiver started anew meanwhile.

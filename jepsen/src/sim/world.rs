@@ -25,7 +25,7 @@ use super::wire::{Envelope, Wire};
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, BinaryHeap};
 use tollgate_core::base::ids::Slot;
-use tollgate_core::catalog::OnSwitch;
+use tollgate_core::model::catalog::OnSwitch;
 
 /// Events of one run at most: beyond, something runs in circles.
 const EVENTS_MAX: u64 = 400_000;

@@ -149,7 +149,7 @@ pub(crate) fn product_code(text: &str) -> Vec<(usize, &str)> {
 }
 
 /// A line up to its comment; the slashes of `http://` begin none.
-fn without_comment(line: &str) -> &str {
+pub(crate) fn without_comment(line: &str) -> &str {
     let mut slashes = line.match_indices("//").map(|(at, _)| at);
     let comment = slashes.find(|at| !line[..*at].ends_with(':'));
     &line[..comment.unwrap_or(line.len())]

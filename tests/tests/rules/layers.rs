@@ -1,7 +1,7 @@
 //! Checks the layout inside each crate: folders are layers, and `src/` has few entries at its top.
 //!
-//! The scanner reads every `crate::` and `super::` path in product code and finds the top-level
-//! module that it leads to. A path through a re-export in `lib.rs` counts as a path to the module
+//! The scanner reads every `crate::` and `super::` path in product code and finds the layer that
+//! it leads to. A path through a re-export in `lib.rs` counts as a path to the module
 //! that the re-export names. `arrows.rs` does the same job for dependencies between crates.
 
 #![allow(
@@ -37,7 +37,31 @@ const LAYERS: &[(&str, &[&str])] = &[
             "handle",
         ],
     ),
+    (
+        "node",
+        &[
+            "base",
+            "raft_types",
+            "storage",
+            "machine",
+            "raft",
+            "issuer",
+            "service",
+            "cluster",
+            "billing",
+            "delivery",
+            "config",
+            "admin",
+            "server",
+        ],
+    ),
 ];
+
+/// The layers inside `core/src/ledger`, lowest first. `Ledger` itself is above all of them.
+const LEDGER_LAYERS: &[&str] = &["tables", "accounts", "billing", "admin"];
+
+/// The modules that implement `Ledger` beside `ledger/mod.rs`.
+const LEDGER_TOP: &[&str] = &["mod.rs", "records.rs", "incarnation.rs"];
 
 /// The most files and directories that a crate may have directly in `src/`.
 const TOP_ENTRIES_MAX: usize = 14;
@@ -47,9 +71,9 @@ fn crates_directory() -> PathBuf {
 }
 
 /// A word, `::` or another single character of product code.
-struct Token<'a> {
-    text: &'a str,
-    line: usize,
+pub(crate) struct Token<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) line: usize,
 }
 
 fn is_word(c: char) -> bool {
@@ -57,8 +81,13 @@ fn is_word(c: char) -> bool {
 }
 
 fn tokens(source: &str) -> Vec<Token<'_>> {
+    tokens_of(product_code(source))
+}
+
+/// Splits numbered lines of code into tokens.
+pub(crate) fn tokens_of<'a>(lines: impl IntoIterator<Item = (usize, &'a str)>) -> Vec<Token<'a>> {
     let mut tokens = Vec::new();
-    for (line, code) in product_code(source) {
+    for (line, code) in lines {
         let mut rest = code.trim_start();
         while let Some(first) = rest.chars().next() {
             let length = if is_word(first) {
@@ -77,16 +106,16 @@ fn tokens(source: &str) -> Vec<Token<'_>> {
 }
 
 /// One path of a `use` tree or an expression.
-struct Import<'a> {
-    segments: Vec<&'a str>,
+pub(crate) struct Import<'a> {
+    pub(crate) segments: Vec<&'a str>,
     /// The name that the path is imported as.
-    name: &'a str,
-    line: usize,
+    pub(crate) name: &'a str,
+    pub(crate) line: usize,
 }
 
 /// Reads the path at the start of `tokens` and adds it to `found`. A group such as `a::{b, c::d}`
 /// adds one path for each member. Returns the tokens that follow.
-fn read_paths<'a, 't>(
+pub(crate) fn read_paths<'a, 't>(
     mut tokens: &'t [Token<'a>],
     mut segments: Vec<&'a str>,
     found: &mut Vec<Import<'a>>,
@@ -147,14 +176,23 @@ fn root_imports(lib: &str) -> BTreeMap<&str, &str> {
     first_segments.collect()
 }
 
-/// The first segment below the crate root, and the line, of every `crate::` or `super::` path in a
-/// file. `module` is the file's own module path.
-fn imported_roots<'a>(module: &[&'a str], source: &'a str) -> Vec<(&'a str, usize)> {
+/// The module path of a file whose name is relative to `src/`.
+pub(crate) fn module_of(file: &str) -> Vec<&str> {
+    let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
+    module.split('/').collect()
+}
+
+/// Every `crate::` or `super::` path in a file, from the crate root on, with its line. `module` is
+/// the file's own module path.
+pub(crate) fn imported_paths<'a>(
+    module: &[&'a str],
+    source: &'a str,
+) -> Vec<(Vec<&'a str>, usize)> {
     let tokens = tokens(source);
     let mut module = module.to_vec();
     // For each open brace, whether it began an inline module, which `super` is then relative to.
     let mut braces = Vec::new();
-    let mut roots = Vec::new();
+    let mut paths = Vec::new();
     let mut rest = &tokens[..];
     while let [token, after @ ..] = rest {
         match (token.text, after) {
@@ -170,8 +208,13 @@ fn imported_roots<'a>(module: &[&'a str], source: &'a str) -> Vec<(&'a str, usiz
                             name => path.push(name),
                         }
                     }
-                    roots.push((path.first().copied().unwrap_or("crate"), import.line));
+                    paths.push((path, import.line));
                 }
+                continue;
+            }
+            // The path in `pub(in crate::a)` imports nothing.
+            ("(", [keyword, _, inside @ ..]) if keyword.text == "in" => {
+                rest = inside;
                 continue;
             }
             ("mod", [name, brace, inside @ ..]) if brace.text == "{" => {
@@ -189,13 +232,12 @@ fn imported_roots<'a>(module: &[&'a str], source: &'a str) -> Vec<(&'a str, usiz
         }
         rest = after;
     }
-    roots
+    paths
 }
 
 /// Describes every import in one file that breaks the layer order. `file` is relative to `src/`.
 fn violations(layers: &[&str], lib: &str, file: &str, source: &str) -> Vec<String> {
-    let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
-    let module: Vec<&str> = module.split('/').collect();
+    let module = module_of(file);
     let rank = |name: &str| layers.iter().position(|layer| *layer == name);
     let own = module[0];
     let Some(own_rank) = rank(own) else {
@@ -203,7 +245,8 @@ fn violations(layers: &[&str], lib: &str, file: &str, source: &str) -> Vec<Strin
     };
     let re_exports = root_imports(lib);
     let mut wrong = Vec::new();
-    for (root, line) in imported_roots(&module, source) {
+    for (path, line) in imported_paths(&module, source) {
+        let root = path.first().copied().unwrap_or("crate");
         let target = match re_exports.get(root) {
             Some(layer) if rank(root).is_none() && root != "*" => layer,
             _ => root,
@@ -248,6 +291,96 @@ fn no_module_imports_from_a_higher_layer() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Describes where a file of the ledger reaches above its layer. `file` is relative to `src/`.
+///
+/// Each layer is a type, so the compiler keeps a method from calling one of a higher layer. That
+/// holds only while no file adds methods to the type of another layer, which is checked too.
+fn ledger_violations(file: &str, source: &str) -> Vec<String> {
+    let module = module_of(file);
+    let rank = |name: Option<&&str>| LEDGER_LAYERS.iter().position(|layer| Some(layer) == name);
+    let own_rank = rank(module.get(1));
+    let mut wrong = Vec::new();
+    if let Some(own_rank) = own_rank {
+        for (path, line) in imported_paths(&module, source) {
+            let is_lower = rank(path.get(1)).is_some_and(|rank| rank <= own_rank);
+            if path.first() == Some(&"ledger") && !is_lower {
+                let path = path.join("::");
+                wrong.push(format!("{file}:{line}: `{path}` is above this layer"));
+            }
+        }
+    } else if !LEDGER_TOP.iter().any(|top| file == format!("ledger/{top}")) {
+        wrong.push(format!("{file}: it is in none of the ledger's layers"));
+    }
+    let types = [
+        "TableLayer",
+        "AccountLayer",
+        "BillingLayer",
+        "AdminLayer",
+        "Ledger",
+    ];
+    let own_type = types[own_rank.unwrap_or(LEDGER_LAYERS.len())];
+    for (line, code) in product_code(source) {
+        let Some(header) = code.strip_prefix("impl") else {
+            continue;
+        };
+        let mut words = header.split(|c| !is_word(c));
+        if let Some(other) = words.find(|word| types.contains(word) && *word != own_type) {
+            wrong.push(format!(
+                "{file}:{line}: only its own layer may implement `{other}`"
+            ));
+        }
+    }
+    wrong
+}
+
+#[test]
+fn no_layer_of_the_ledger_reaches_a_higher_one() {
+    let src = crates_directory().join("core/src");
+    let mut files = Vec::new();
+    sources(&src.join("ledger"), &mut files);
+    files.sort();
+    let mut wrong = Vec::new();
+    for path in files {
+        let file = path.strip_prefix(&src).unwrap().to_str().unwrap();
+        let source = fs::read_to_string(&path).unwrap();
+        wrong.extend(ledger_violations(&file.replace('\\', "/"), &source));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn the_ledger_scanner_catches_upward_imports_and_foreign_methods() {
+    for (file, source, expected) in [
+        ("ledger/tables/a.rs", "use crate::ledger::billing::Head;", 1),
+        ("ledger/accounts/mod.rs", "use super::{admin, tables};", 1),
+        ("ledger/billing/a.rs", "use crate::ledger::Ledger;", 1),
+        ("ledger/admin/a.rs", "use super::super::records::Record;", 1),
+        ("ledger/admin/a.rs", "impl TableLayer {}", 1),
+        (
+            "ledger/records.rs",
+            "impl super::accounts::AccountLayer {}",
+            1,
+        ),
+        ("ledger/other.rs", "", 1),
+        // Allowed.
+        (
+            "ledger/billing/a.rs",
+            "use crate::{base::A, ledger::tables::B};",
+            0,
+        ),
+        ("ledger/billing/a.rs", "impl BillingLayer {}", 0),
+        ("ledger/tables/a.rs", "pub(in crate::ledger) fn f() {}", 0),
+        (
+            "ledger/records.rs",
+            "use super::admin::A;\nimpl Ledger {}",
+            0,
+        ),
+    ] {
+        let found = ledger_violations(file, source);
+        assert_eq!(found.len(), expected, "{file}: {source}");
+    }
 }
 
 #[test]

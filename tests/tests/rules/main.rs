@@ -4,5 +4,6 @@
 mod arrows;
 mod bans;
 mod layers;
+mod one_path;
 mod released_api;
 mod supported_api;

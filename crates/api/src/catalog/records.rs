@@ -6,10 +6,11 @@ use crate::schema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tollgate_core::catalog::file;
-use tollgate_core::model::account::{Per, Window};
+use tollgate_core::model::account::Per;
 use tollgate_core::model::catalog::{LicenseStatus, OnSwitch, OnUnavailable, Overage};
 use tollgate_core::model::routes::{ChargeOn, Measure};
 use tollgate_core::model::terms::AfterCrash;
+use tollgate_core::model::window::Window;
 use utoipa::{IntoParams, ToSchema};
 
 /// A customer, who pays for one or more licenses.

@@ -1,14 +1,15 @@
 //! [`Candidate`] works out from a catalog file which plan applies to each subject of a backtest.
 
 use super::exchange::{Exchange, Routed};
-use super::terms::{Bound, Terms};
+use super::terms::{CountedLimit, CountedTerms};
 use crate::base::ids::Units;
 use crate::model::account::{Name, Per};
-use crate::model::calendar::{Calendar, StatedCalendar, Zone, ZoneRule};
+use crate::model::calendar::{Calendar, StatedCalendar, Zone};
 use crate::model::catalog::{Allowance, LicenseStatus, Limit};
 use crate::model::routes::{Conflict, Router};
 use crate::model::tariff::{Needs, Stage, Tariff};
 use crate::model::terms::{CallerTerms, REQUESTS};
+use crate::model::zone::ZoneRule;
 use crate::protocol::admin::Item;
 use crate::protocol::calendars::complete_zones;
 use crate::protocol::item::{ItemView, PlanView};
@@ -72,7 +73,7 @@ pub struct Candidate {
     not_judged: Vec<Name>,
     judged_strictly: Vec<Name>,
     /// The first entry is for the subjects that the file does not name.
-    pub(super) terms: Vec<Terms>,
+    pub(super) terms: Vec<CountedTerms>,
     customers: BTreeMap<Name, usize>,
     router: Option<Router>,
     /// The meters that the routes count on, other than `requests`.
@@ -253,7 +254,7 @@ impl Candidate {
             let plain = tariff
                 .price(None, &Needs::default(), Stage::Check)
                 .unwrap_or_default();
-            self.terms.push(Terms {
+            self.terms.push(CountedTerms {
                 bounds,
                 tariff,
                 plain,
@@ -268,7 +269,7 @@ impl Candidate {
         limit: &Limit,
         cap: Units,
         [customers, licenses]: [&Calendar; 2],
-    ) -> Option<Bound> {
+    ) -> Option<CountedLimit> {
         let name = &limit.name;
         if matches!(limit.per, Per::User | Per::Ip | Per::Attribute)
             && self.subjects != Some(limit.per)
@@ -283,13 +284,13 @@ impl Candidate {
                     Per::License | Per::Key | Per::User | Per::Ip | Per::Attribute => licenses,
                 };
                 let number = number_of(&mut self.limits, name);
-                Some(Bound::quota(number, quota, cap, owners))
+                Some(CountedLimit::quota(number, quota, cap, owners))
             }
             Allowance::Rate(pace) => {
                 if pace.burst < pace.rate.units_per_second() {
                     number_of(&mut self.judged_strictly, name);
                 }
-                Some(Bound::rate(number_of(&mut self.limits, name), pace))
+                Some(CountedLimit::rate(number_of(&mut self.limits, name), pace))
             }
             Allowance::Permits(_) => {
                 number_of(&mut self.not_judged, name);

@@ -38,7 +38,7 @@ pub(super) type Routed = Result<Option<Arc<Route>>, ()>;
 
 /// A request that waits for its turn.
 #[derive(Debug)]
-pub(super) struct Pending {
+pub(super) struct QueuedRequest {
     pub(super) subject: SubjectNo,
     /// Its route under each candidate, and its response. `None` if no candidate has routes.
     pub(super) routed: Option<Box<([Routed; 2], Response)>>,

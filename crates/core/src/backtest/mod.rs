@@ -2,7 +2,7 @@
 //! which limit.
 //!
 //! A [`Backtest`] takes requests in log order, sorts them by time ([`order`]) and builds a
-//! [`Verdict`] for every [`Candidate`], which is a file of plans. Each subject counts as a customer
+//! [`CandidateVerdict`] for every [`Candidate`], which is a file of plans. Each subject counts as a customer
 //! with one license and one key, so limits per customer, license and key behave alike. Limits per
 //! user or per IP address apply only if the subjects are users or addresses. Requests are routed
 //! and priced by the code that edges use. As on an edge, either all limits of the plan admit it or none is charged.
@@ -25,10 +25,10 @@ pub mod verdict;
 pub use candidate::{Candidate, CandidateError};
 pub use exchange::{Exchange, Response};
 pub use order::Late;
-pub use verdict::Verdict;
+pub use verdict::CandidateVerdict;
 
-use exchange::Pending;
-use order::Order;
+use exchange::QueuedRequest;
+use order::RequestOrder;
 use serde::{Serialize, Serializer};
 use std::fmt;
 
@@ -78,7 +78,7 @@ impl SubjectNo {
 /// Requests of the past before a candidate, and before a second one to compare with.
 #[derive(Debug)]
 pub struct Backtest {
-    order: Order<Pending>,
+    order: RequestOrder<QueuedRequest>,
     /// The earliest and the latest second with a request that was not late.
     span: Option<(Second, Second)>,
     /// By subject.
@@ -88,8 +88,8 @@ pub struct Backtest {
 
 #[derive(Debug)]
 struct Verdicts {
-    first: Verdict,
-    against: Option<Verdict>,
+    first: CandidateVerdict,
+    against: Option<CandidateVerdict>,
 }
 
 impl Backtest {
@@ -98,12 +98,12 @@ impl Backtest {
     #[must_use]
     pub fn new(candidate: Candidate, against: Option<Candidate>, reorder_s: u32) -> Self {
         Self {
-            order: Order::new(reorder_s),
+            order: RequestOrder::new(reorder_s),
             span: None,
             requests: Vec::new(),
             verdicts: Verdicts {
-                first: Verdict::new(candidate),
-                against: against.map(Verdict::new),
+                first: CandidateVerdict::new(candidate),
+                against: against.map(CandidateVerdict::new),
             },
         }
     }
@@ -148,7 +148,7 @@ impl Backtest {
         let routed = has_routes.then(|| Box::new((routes, exchange.response)));
         let verdicts = &mut self.verdicts;
         self.order
-            .put(at, Pending { subject, routed }, |at, subjects| {
+            .put(at, QueuedRequest { subject, routed }, |at, subjects| {
                 verdicts.judge(at, subjects);
             })?;
         let (first, last) = self.span.unwrap_or((at, at));
@@ -180,23 +180,23 @@ impl Backtest {
 
     /// What the candidate answered; final after [`Self::finish`].
     #[must_use]
-    pub fn verdict(&self) -> &Verdict {
+    pub fn verdict(&self) -> &CandidateVerdict {
         &self.verdicts.first
     }
 
     /// What the second one answered.
     #[must_use]
-    pub fn against(&self) -> Option<&Verdict> {
+    pub fn against(&self) -> Option<&CandidateVerdict> {
         self.verdicts.against.as_ref()
     }
 }
 
 impl Verdicts {
-    fn each(&mut self) -> impl Iterator<Item = &mut Verdict> {
+    fn each(&mut self) -> impl Iterator<Item = &mut CandidateVerdict> {
         std::iter::once(&mut self.first).chain(&mut self.against)
     }
 
-    fn judge(&mut self, at: Second, requests: &[Pending]) {
+    fn judge(&mut self, at: Second, requests: &[QueuedRequest]) {
         for (candidate, verdict) in self.each().enumerate() {
             verdict.judge(at, requests, candidate);
         }

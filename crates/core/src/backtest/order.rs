@@ -28,7 +28,7 @@ pub struct Late {
 }
 
 #[derive(Debug)]
-pub(super) struct Order<T> {
+pub(super) struct RequestOrder<T> {
     window_s: u32,
     held_max: usize,
     /// What is held back: one list for each second from `first` on.
@@ -42,7 +42,7 @@ pub(super) struct Order<T> {
     spare: Vec<T>,
 }
 
-impl<T> Order<T> {
+impl<T> RequestOrder<T> {
     pub(super) fn new(window_s: u32) -> Self {
         Self {
             window_s: window_s.min(REORDER_S_MAX),
@@ -133,7 +133,7 @@ mod tests {
     use proptest::prelude::*;
 
     /// What comes out, and how many were late.
-    fn run(mut order: Order<SubjectNo>, times: &[u32]) -> (Vec<(u32, u32)>, Vec<u32>) {
+    fn run(mut order: RequestOrder<SubjectNo>, times: &[u32]) -> (Vec<(u32, u32)>, Vec<u32>) {
         let (mut out, mut late) = (Vec::new(), Vec::new());
         let mut release = |Second(at): Second, subjects: &[SubjectNo]| {
             out.extend(subjects.iter().map(|subject| (at, subject.0)));
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn what_lies_further_behind_than_the_window_is_late() {
         let (out, late) = run(
-            Order::new(10),
+            RequestOrder::new(10),
             &[100, 90, 89, 101, 90, 91, u32::MAX, 101, 0],
         );
         let found: Vec<u32> = out.iter().map(|(at, _)| *at).collect();
@@ -161,14 +161,14 @@ mod tests {
 
     #[test]
     fn without_a_window_only_time_that_goes_back_is_late() {
-        let (out, late) = run(Order::new(0), &[5, 5, 7, 6, 7]);
+        let (out, late) = run(RequestOrder::new(0), &[5, 5, 7, 6, 7]);
         assert_eq!(out, [(5, 0), (5, 1), (7, 2), (7, 4)]);
         assert_eq!(late, [1]);
     }
 
     #[test]
     fn a_full_window_is_cut_short_and_stays_in_order() {
-        let mut order = Order::new(100);
+        let mut order = RequestOrder::new(100);
         order.held_max = 3;
         let (out, late) = run(order, &[7, 7, 7, 7, 7, 8, 7, 9, 9, 9, 7, 10]);
         let found: Vec<u32> = out.iter().map(|(at, _)| *at).collect();
@@ -184,7 +184,7 @@ mod tests {
             let times: Vec<u32> = steps.iter().map(|(on, back)| { newest += on; newest - back }).collect();
             let mut sorted: Vec<(u32, u32)> = times.iter().copied().zip(0..).collect();
             sorted.sort();
-            prop_assert_eq!(run(Order::new(30), &times), (sorted, vec![]));
+            prop_assert_eq!(run(RequestOrder::new(30), &times), (sorted, vec![]));
         }
     }
 }

@@ -33,7 +33,7 @@ const _: () = assert!(u32::MAX as usize / (364 * DAY as usize) + 1 < STEPS_MAX);
 
 /// What happened in one step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Step {
+pub struct TimeStep {
     /// Requests admitted.
     pub admitted: u64,
     /// Requests refused.
@@ -48,7 +48,7 @@ pub struct OverTime {
     length: usize,
     /// Number of the first step, counted in steps from 1970 on.
     first: u32,
-    steps: Vec<Step>,
+    steps: Vec<TimeStep>,
 }
 
 impl OverTime {
@@ -66,12 +66,12 @@ impl OverTime {
 
     /// Step by step without gaps, at most [`STEPS_MAX`].
     #[must_use]
-    pub fn steps(&self) -> &[Step] {
+    pub fn steps(&self) -> &[TimeStep] {
         &self.steps
     }
 
     /// Counts what happened at a moment, which is not before any counted earlier.
-    pub(super) fn add(&mut self, at: Second, happened: Step) {
+    pub(super) fn add(&mut self, at: Second, happened: TimeStep) {
         let place = loop {
             let number = at.0 / self.step_s();
             if self.steps.is_empty() {
@@ -84,7 +84,7 @@ impl OverTime {
             self.widen();
         };
         if self.steps.len() <= place {
-            self.steps.resize(place + 1, Step::default());
+            self.steps.resize(place + 1, TimeStep::default());
         }
         if let Some(step) = self.steps.get_mut(place) {
             step.admitted += happened.admitted;
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn steps_grow_with_the_time_covered_and_lose_nothing() {
         let mut over_time = OverTime::default();
-        let one = Step {
+        let one = TimeStep {
             admitted: 2,
             refused: 1,
         };

@@ -7,10 +7,10 @@
 use super::Second;
 use crate::base::ids::Units;
 use crate::base::time::LedgerTime;
-use crate::model::account::Window;
 use crate::model::calendar::{Calendar, Span};
 use crate::model::catalog::{Pace, Quota};
 use crate::model::tariff::{Charge, Tariff};
+use crate::model::window::Window;
 
 /// A rate is counted in parts of a unit: as many as there are seconds in an hour, since rates are
 /// per hour.
@@ -18,9 +18,9 @@ const PARTS_PER_UNIT: u64 = 3600;
 
 /// A plan, as it counts for those of one calendar.
 #[derive(Debug)]
-pub(super) struct Terms {
+pub(super) struct CountedTerms {
     /// In the order of the file.
-    pub(super) bounds: Vec<Bound>,
+    pub(super) bounds: Vec<CountedLimit>,
     pub(super) tariff: Tariff,
     /// What a request costs if the file has no routes.
     pub(super) plain: Charge,
@@ -28,7 +28,7 @@ pub(super) struct Terms {
 
 /// A limit, ready to count.
 #[derive(Debug)]
-pub(super) struct Bound {
+pub(super) struct CountedLimit {
     /// Its place in the candidate's list.
     pub(super) limit: usize,
     /// The index of its limit in the plan, and of its meter in the tariff.
@@ -58,13 +58,13 @@ enum Refill {
 
 /// What one subject spent of one limit. All zeros for who never asked.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Cell {
+pub(super) struct SubjectSpending {
     spent: u64,
     /// The first second of the window it was spent in; for a rate up to when the refill is counted.
     at: Second,
 }
 
-impl Terms {
+impl CountedTerms {
     /// Admits a request at all limits, or at none. The error is the place in the candidate's list of
     /// the first limit that has no room for `held`. An admitted request spends `used`, and `overage`
     /// receives the units that it takes beyond each quota.
@@ -73,7 +73,7 @@ impl Terms {
     /// * `at`: not before the last call's.
     pub(super) fn admit(
         &mut self,
-        cells: &mut [Cell],
+        cells: &mut [SubjectSpending],
         at: Second,
         [mut held, mut used]: [Charge; 2],
         overage: &mut [Units],
@@ -110,7 +110,7 @@ impl Terms {
     }
 }
 
-impl Bound {
+impl CountedLimit {
     /// * `limit`: its place in the candidate's list.
     pub(super) fn quota(limit: usize, quota: Quota, cap: Units, calendar: &Calendar) -> Self {
         let refill = Refill::Windows {
@@ -149,7 +149,7 @@ impl Bound {
     }
 
     /// What a cell has spent once it is charged.
-    fn after(&self, cell: &Cell, charge: &Charge) -> u64 {
+    fn after(&self, cell: &SubjectSpending, charge: &Charge) -> u64 {
         let (limit, meter) = self.in_plan;
         let cost = if charge.limits.has(limit) {
             charge.cost(meter)
@@ -159,7 +159,7 @@ impl Bound {
         cell.spent.saturating_add(cost.saturating_mul(self.scale))
     }
 
-    fn refill(&mut self, cell: &mut Cell, at: Second) {
+    fn refill(&mut self, cell: &mut SubjectSpending, at: Second) {
         match &mut self.refill {
             Refill::Steady { parts_per_second } => {
                 let seconds = u64::from(at.0.saturating_sub(cell.at.0));
@@ -182,7 +182,7 @@ impl Bound {
                 }
                 let start = Second::of_ms(now.start.0);
                 if cell.at != start {
-                    *cell = Cell {
+                    *cell = SubjectSpending {
                         spent: 0,
                         at: start,
                     };

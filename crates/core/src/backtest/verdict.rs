@@ -1,9 +1,9 @@
-//! [`Verdict`] holds the results for one candidate: in total, over time and by subject.
+//! [`CandidateVerdict`] holds the results for one candidate: in total, over time and by subject.
 
 use super::candidate::Candidate;
-use super::exchange::Pending;
-use super::over_time::{OverTime, Step};
-use super::terms::Cell;
+use super::exchange::QueuedRequest;
+use super::over_time::{OverTime, TimeStep};
+use super::terms::SubjectSpending;
 use super::{Second, SubjectNo};
 use crate::base::ids::Units;
 use crate::model::account::Name;
@@ -15,12 +15,12 @@ const HOUR_S: u32 = 3600;
 
 /// What one candidate did to the requests judged so far.
 #[derive(Debug)]
-pub struct Verdict {
+pub struct CandidateVerdict {
     candidate: Candidate,
     /// Cells of one subject: as many as the longest of the plans has limits.
     cells_each: usize,
-    cells: Vec<Cell>,
-    standings: Vec<Standing>,
+    cells: Vec<SubjectSpending>,
+    standings: Vec<SubjectState>,
     refused_by: Vec<u64>,
     overage: Vec<Units>,
     /// The units admitted under each of the candidate's terms, by the index of the meter.
@@ -30,7 +30,7 @@ pub struct Verdict {
 
 /// Where a subject stands.
 #[derive(Debug)]
-struct Standing {
+struct SubjectState {
     /// Its place in the candidate's terms.
     terms: usize,
     /// `None` while it was never refused, as most are.
@@ -106,7 +106,7 @@ impl Harm {
     }
 }
 
-impl Verdict {
+impl CandidateVerdict {
     pub(super) fn new(candidate: Candidate) -> Self {
         let cells_each = candidate.terms.iter().map(|terms| terms.bounds.len()).max();
         Self {
@@ -177,15 +177,15 @@ impl Verdict {
 
     pub(super) fn open(&mut self, customer: &str) {
         let terms = self.candidate.terms_of(customer);
-        self.standings.push(Standing { terms, harm: None });
+        self.standings.push(SubjectState { terms, harm: None });
         let cells = self.cells.len() + self.cells_each;
-        self.cells.resize(cells, Cell::default());
+        self.cells.resize(cells, SubjectSpending::default());
     }
 
     /// Requests of one second, which is after that of the last call or the same. `candidate` says
     /// which of a request's routes is this candidate's.
-    pub(super) fn judge(&mut self, at: Second, requests: &[Pending], candidate: usize) {
-        let mut happened = Step::default();
+    pub(super) fn judge(&mut self, at: Second, requests: &[QueuedRequest], candidate: usize) {
+        let mut happened = TimeStep::default();
         for request in requests {
             if self.admit(at, request, candidate) {
                 happened.admitted += 1;
@@ -196,8 +196,8 @@ impl Verdict {
         self.over_time.add(at, happened);
     }
 
-    fn admit(&mut self, at: Second, request: &Pending, candidate: usize) -> bool {
-        let Standing { terms, harm } = &mut self.standings[request.subject.index()];
+    fn admit(&mut self, at: Second, request: &QueuedRequest, candidate: usize) -> bool {
+        let SubjectState { terms, harm } = &mut self.standings[request.subject.index()];
         let (usage, terms) = (&mut self.usage[*terms], &mut self.candidate.terms[*terms]);
         let first = request.subject.index() * self.cells_each;
         let cells = &mut self.cells[first..first + self.cells_each];

@@ -18,8 +18,8 @@ mod slab;
 
 use crate::base::digest::StableHasher;
 use hashbrown::HashTable; // HASH ORDER: only looked up by key
-use order::{Cursor, Order};
-use slab::{Place, Slab};
+use order::{Cursor, KeyOrder};
+use slab::{Slab, SlabIndex};
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::collections::hash_map::DefaultHasher;
@@ -31,7 +31,7 @@ pub(crate) const KIND_CATALOG: u8 = 32;
 
 /// A record with its share of the digest, and whether its key is among the changed ones already.
 #[derive(Clone, Debug)]
-struct Entry<K, V, M> {
+struct TableEntry<K, V, M> {
     key: K,
     value: V,
     memo: M,
@@ -61,10 +61,10 @@ impl KeyHash {
 #[derive(Clone, Debug)]
 pub struct Table<K, V, M = ()> {
     kind: u8,
-    entries: Slab<Entry<K, V, M>>,
+    entries: Slab<TableEntry<K, V, M>>,
     // HASH ORDER: only looked up by key
-    places: HashTable<(KeyHash, Place)>,
-    order: Order,
+    places: HashTable<(KeyHash, SlabIndex)>,
+    order: KeyOrder,
     /// Each changed key once since the last [`Table::take_dirty`], removed ones perhaps more often.
     dirty: Vec<K>,
     digest: u128,
@@ -80,14 +80,14 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
             kind,
             entries: Slab::new(),
             places: HashTable::new(), // HASH ORDER: only looked up by key
-            order: Order::default(),
+            order: KeyOrder::default(),
             dirty: Vec::new(),
             digest: 0,
             hasher: StableHasher::default(),
         }
     }
 
-    fn place_of<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<Place>
+    fn place_of<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<SlabIndex>
     where
         K: Borrow<Q>,
     {
@@ -143,7 +143,7 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
     where
         K: Borrow<Q>,
     {
-        let key = |place: Place| -> &Q { self.entries.get(place).key.borrow() };
+        let key = |place: SlabIndex| -> &Q { self.entries.get(place).key.borrow() };
         let from = match range.start_bound() {
             Bound::Included(start) => self.order.seek(|place| key(place) < start),
             Bound::Excluded(start) => self.order.seek(|place| key(place) <= start),
@@ -188,7 +188,7 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
         let hash = hash.to_ne_bytes();
         let Some(place) = self.place_of(&key) else {
             self.dirty.push(key.clone());
-            return self.add(Entry {
+            return self.add(TableEntry {
                 key,
                 value,
                 memo: M::default(),
@@ -204,7 +204,7 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
         }
     }
 
-    fn add(&mut self, entry: Entry<K, V, M>) {
+    fn add(&mut self, entry: TableEntry<K, V, M>) {
         let (hash, cursor) = (KeyHash::of(&entry.key), self.cursor_of(&entry.key));
         let place = self.entries.insert(entry);
         self.order.insert(cursor, place);

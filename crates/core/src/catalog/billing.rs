@@ -2,9 +2,10 @@
 //! and license that a quota account counts for.
 
 use super::{Catalog, limit_of, name_in_plans};
-use crate::model::account::{AccountId, Name, Per, Subject, Window};
+use crate::model::account::{AccountId, Name, Per, Subject};
 use crate::model::calendar::{Calendar, StatedCalendar};
 use crate::model::catalog::{License, Limit};
+use crate::model::window::Window;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

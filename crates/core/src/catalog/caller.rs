@@ -3,17 +3,18 @@
 use super::{Catalog, name_in_accounts, switch};
 use crate::base::time::LedgerTime;
 use crate::model::account::{
-    AccountId, AccountParts, Environment, Name, Per, Subject, UNNAMED, Window, WindowId,
+    AccountId, AccountParts, Environment, Name, Per, Subject, UNNAMED, WindowId,
 };
 use crate::model::calendar::Calendar;
 use crate::model::catalog::{Key, License, LicenseStatus, Limit, Plan, SecretCheck, SecretMac};
 use crate::model::key_details::license_key_id;
 use crate::model::principal::{Principal, PrincipalLimit};
 use crate::model::terms::{CallerTerms, Ending, REQUESTS};
+use crate::model::window::Window;
 
 /// Why a key names no caller; becomes a [`crate::protocol::message::ResolveOutcome`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum CallerRefusal {
     /// No such key, or another secret.
     #[error("the key is unknown or its secret is wrong")]
     Invalid,
@@ -38,18 +39,18 @@ impl Catalog {
     /// license's expiry and the end of its grace period. The terms say which one it is.
     ///
     /// # Errors
-    /// Returns a [`Refusal`]. Only someone who knows a secret of the key learns more than `Invalid`.
+    /// Returns a [`CallerRefusal`]. Only someone who knows a secret of the key learns more than `Invalid`.
     pub fn caller(
         &self,
         key: &str,
         secret: &SecretMac,
         time: LedgerTime,
-    ) -> Result<(Principal, CallerTerms), Refusal> {
-        let key = self.keys.get(key).ok_or(Refusal::Invalid)?;
+    ) -> Result<(Principal, CallerTerms), CallerRefusal> {
+        let key = self.keys.get(key).ok_or(CallerRefusal::Invalid)?;
         match key.check(&secret.hmac, secret.pepper, time) {
             SecretCheck::Valid => self.caller_until(key, key.ends_at(secret), time),
-            SecretCheck::Ended => Err(Refusal::Revoked),
-            SecretCheck::Unknown => Err(Refusal::Invalid),
+            SecretCheck::Ended => Err(CallerRefusal::Revoked),
+            SecretCheck::Unknown => Err(CallerRefusal::Invalid),
         }
     }
 
@@ -57,27 +58,31 @@ impl Catalog {
     /// verified the secret already.
     ///
     /// # Errors
-    /// Returns a [`Refusal`] if the key cannot be used now.
+    /// Returns a [`CallerRefusal`] if the key cannot be used now.
     pub fn caller_of_key(
         &self,
         key: &str,
         time: LedgerTime,
-    ) -> Result<(Principal, CallerTerms), Refusal> {
-        self.caller_until(self.keys.get(key).ok_or(Refusal::Invalid)?, None, time)
+    ) -> Result<(Principal, CallerTerms), CallerRefusal> {
+        self.caller_until(
+            self.keys.get(key).ok_or(CallerRefusal::Invalid)?,
+            None,
+            time,
+        )
     }
 
     /// The caller of a check by license. It has no key record, and counts under [`license_key_id`].
     ///
     /// # Errors
-    /// Returns a [`Refusal`] if the license cannot be used now. Below cluster version 2 the ledger
+    /// Returns a [`CallerRefusal`] if the license cannot be used now. Below cluster version 2 the ledger
     /// would not bill its usage, so every license is `Invalid`.
     pub fn caller_of_license(
         &self,
         license: &Name,
         time: LedgerTime,
-    ) -> Result<(Principal, CallerTerms), Refusal> {
+    ) -> Result<(Principal, CallerTerms), CallerRefusal> {
         if !self.is_version_2() {
-            return Err(Refusal::Invalid);
+            return Err(CallerRefusal::Invalid);
         }
         let key = Key {
             id: license_key_id(license),
@@ -109,7 +114,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Fails in the same cases.
-    pub fn principal(&self, key: &str, time: LedgerTime) -> Result<Principal, Refusal> {
+    pub fn principal(&self, key: &str, time: LedgerTime) -> Result<Principal, CallerRefusal> {
         Ok(self.caller_of_key(key, time)?.0)
     }
 
@@ -122,7 +127,7 @@ impl Catalog {
         key: &str,
         secret: &SecretMac,
         time: LedgerTime,
-    ) -> Result<Principal, Refusal> {
+    ) -> Result<Principal, CallerRefusal> {
         Ok(self.caller(key, secret, time)?.0)
     }
 
@@ -131,27 +136,30 @@ impl Catalog {
         key: &Key,
         secret_ends: Option<LedgerTime>,
         time: LedgerTime,
-    ) -> Result<(Principal, CallerTerms), Refusal> {
+    ) -> Result<(Principal, CallerTerms), CallerRefusal> {
         let details = self.key_details(key.id.as_str());
         if key.is_revoked(time) || details.suspended || details.removed {
-            return Err(Refusal::Revoked);
+            return Err(CallerRefusal::Revoked);
         }
         let restrictions = self.key_terms(key.id.as_str());
         if restrictions.expires.is_some_and(|at| at <= time) {
-            return Err(Refusal::KeyExpired);
+            return Err(CallerRefusal::KeyExpired);
         }
-        let license = self.licenses.get(&key.license).ok_or(Refusal::Invalid)?;
+        let license = self
+            .licenses
+            .get(&key.license)
+            .ok_or(CallerRefusal::Invalid)?;
         let record = self.license_record(license.id.as_str());
         // The caller's clock may be behind the ledger's.
         let time_of_license = time.max(record.ended_through.unwrap_or_default());
         match record.end().filter(|(at, _)| *at <= time_of_license) {
-            Some((_, Ending::LicenseExpired)) => return Err(Refusal::LicenseExpired),
-            Some(_) => return Err(Refusal::LicenseSuspended),
+            Some((_, Ending::LicenseExpired)) => return Err(CallerRefusal::LicenseExpired),
+            Some(_) => return Err(CallerRefusal::LicenseSuspended),
             None => {}
         }
         let plan = self
             .plan_in_force(license)
-            .ok_or(Refusal::LicenseSuspended)?;
+            .ok_or(CallerRefusal::LicenseSuspended)?;
 
         let ends = [
             secret_ends.map(|at| (at, Ending::SecretRotated)),

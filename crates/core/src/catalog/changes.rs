@@ -20,12 +20,12 @@ const CHANGED_NAMES_MAX: usize = 64 * 1024;
 pub(super) struct ChangeLog {
     /// Nothing is missing after this index.
     complete_after: u64,
-    changes: VecDeque<Change>,
+    changes: VecDeque<LoggedChange>,
     names: usize,
 }
 
 #[derive(Clone, Debug)]
-struct Change {
+struct LoggedChange {
     index: u64,
     /// `None`: too many to name.
     customers: Option<Vec<Name>>,
@@ -53,7 +53,7 @@ impl ChangeLog {
         self.names = self
             .names
             .saturating_add(customers.as_ref().map_or(0, Vec::len));
-        self.changes.push_back(Change { index, customers });
+        self.changes.push_back(LoggedChange { index, customers });
         while self.changes.len() > CHANGES_MAX || self.names > CHANGED_NAMES_MAX {
             let Some(oldest) = self.changes.pop_front() else {
                 break;

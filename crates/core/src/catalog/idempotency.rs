@@ -56,7 +56,7 @@ pub struct Remembered {
 /// The remembered replies, numbered from the oldest to the newest, with indexes that depend only on
 /// the records.
 #[derive(Clone, Debug)]
-pub(crate) struct Replies {
+pub(crate) struct RememberedReplies {
     pub(super) records: Table<u64, Remembered>,
     /// The holder of each record, from cluster version 4 on.
     pub(super) holders: Table<u64, Tagged<Holder>>,
@@ -66,7 +66,7 @@ pub(crate) struct Replies {
     counts: BTreeMap<Holder, usize>,
 }
 
-impl Replies {
+impl RememberedReplies {
     pub(crate) fn new() -> Self {
         Self {
             records: Table::new(KIND_REPLY),
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn when_many_persons_fill_the_table_those_with_the_most_make_room() {
-        let mut replies = Replies::new();
+        let mut replies = RememberedReplies::new();
         let name = |number: usize| Name::new(&format!("n{number}")).unwrap();
         let mut remember = |person, key| {
             let holder = Holder::Person {

@@ -3,14 +3,15 @@
 //! They depend only on the records, not on the order in which those were written, so a restored
 //! replica gives the same answers as any other.
 
-use super::standing::{LicenseRecord, Standing};
-use crate::model::account::{Name, Per, Window};
+use super::standing::{EffectivePlan, LicenseRecord};
+use crate::model::account::{Name, Per};
 use crate::model::catalog::{License, LicenseStatus, Plan};
+use crate::model::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What a limit counts in: its name, for whom, and the kind of window.
-pub(super) type Counter<'a> = (&'a str, Per, Window);
+pub(super) type CounterKey<'a> = (&'a str, Per, Window);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index {
@@ -40,7 +41,7 @@ pub(super) struct PlanIndex {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct CustomerIndex {
     /// The plans and overrides in force, each with the number of licenses that have them.
-    active: Vec<(Standing, u32)>,
+    active: Vec<(EffectivePlan, u32)>,
     /// Plans any license is or was on, each with how many.
     ever: Vec<(Name, u32)>,
 }
@@ -78,7 +79,7 @@ impl Index {
         }
         let entry = self.customers.entry(license.customer.clone()).or_default();
         let customer = Arc::make_mut(entry);
-        if let Some(standing) = Standing::of(license, record) {
+        if let Some(standing) = EffectivePlan::of(license, record) {
             count_up(&mut customer.active, standing);
         }
         for plan in plans_ever(license) {
@@ -123,7 +124,7 @@ impl Index {
             return;
         };
         let customer = Arc::make_mut(customer);
-        if let Some(standing) = Standing::of(license, record) {
+        if let Some(standing) = EffectivePlan::of(license, record) {
             count_down(&mut customer.active, &standing);
         }
         for plan in plans_ever(license) {
@@ -145,7 +146,7 @@ impl Index {
     }
 
     /// The plans in force for a customer.
-    pub(super) fn active_plans(&self, customer: &str) -> impl Iterator<Item = &Standing> {
+    pub(super) fn active_plans(&self, customer: &str) -> impl Iterator<Item = &EffectivePlan> {
         let customer = self.customers.get(customer);
         customer
             .into_iter()
@@ -160,7 +161,7 @@ impl Index {
 
     /// Whether any plan that another license of the same customer is or was on ever had a limit,
     /// whatever its status.
-    pub(super) fn others_had(&self, license: &License, limit: Counter<'_>) -> bool {
+    pub(super) fn others_had(&self, license: &License, limit: CounterKey<'_>) -> bool {
         let own = |plan: &Name| plans_ever(license).filter(|own| *own == plan).count();
         let customer = self.customers.get(&license.customer).into_iter();
         let mut ever = customer.flat_map(|customer| &customer.ever);
@@ -171,7 +172,7 @@ impl Index {
     }
 
     /// Whether any plan a customer is or was on ever had a limit.
-    pub(super) fn customer_had(&self, customer: &str, limit: Counter<'_>) -> bool {
+    pub(super) fn customer_had(&self, customer: &str, limit: CounterKey<'_>) -> bool {
         let had = |plan: &Name| self.plan(plan.as_str()).is_some_and(|plan| plan.had(limit));
         self.customers
             .get(customer)
@@ -187,13 +188,13 @@ impl Index {
     }
 
     /// Whether any plan a license is or was on ever had a limit.
-    pub(super) fn license_had(&self, license: &License, limit: Counter<'_>) -> bool {
+    pub(super) fn license_had(&self, license: &License, limit: CounterKey<'_>) -> bool {
         plans_ever(license).any(|plan| self.plan(plan.as_str()).is_some_and(|plan| plan.had(limit)))
     }
 }
 
 impl PlanIndex {
-    fn had(&self, limit: Counter<'_>) -> bool {
+    fn had(&self, limit: CounterKey<'_>) -> bool {
         let mut known = self.limits.iter();
         known.any(|(name, per, window)| (name.as_str(), *per, *window) == limit)
     }

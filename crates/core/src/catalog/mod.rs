@@ -37,33 +37,29 @@ mod standing;
 pub mod switch;
 mod warnings;
 
-pub use caller::Refusal;
+pub use caller::CallerRefusal;
 pub use changes::{CHANGED_CUSTOMERS_MAX, CHANGES_MAX};
 pub(crate) use index::pin_of;
 pub use key_import::ImportPlan;
 pub use licensing::RoutesMeta;
 pub use overage::QuotaTerms;
-pub use records::{CatalogKey, CatalogMeta, CatalogRecord};
 pub use standing::LicenseRecord;
 
-// These are defined in lower layers, and are also public API under this path.
-pub use crate::model::catalog::{
-    self as model, Allowance, Customer, Key, License, LicenseStatus, Limit, OVERLAP_MS_MAX,
-    OnSwitch, OnUnavailable, Overage, Pace, PepperId, Plan, Quota, Secret, SecretCheck, SecretMac,
-    SwitchedWindow,
-};
-pub use crate::model::problem::{PROBLEMS_MAX, Problem};
+// The supported API names these types by this path too. This workspace imports them from `model`.
+pub use crate::model::catalog::{self as model, Allowance, LicenseStatus, Overage, Pace, Quota};
 
 use crate::base::ids::{Incarnation, Revision, Units};
 use crate::base::table::Table;
 use crate::base::tagged::Tagged;
 use crate::base::time::LedgerTime;
-use crate::catalog::idempotency::Replies;
+use crate::catalog::idempotency::RememberedReplies;
 use crate::catalog::staging::Staging;
-use crate::model::account::{AccountId, AccountParts, Name, Subject, Window};
+use crate::model::account::{AccountId, AccountParts, Name, Subject};
 use crate::model::calendar::{Calendar, Changed, Span, StatedCalendar};
+use crate::model::catalog::{Customer, Key, License, Limit, Plan, SwitchedWindow};
 use crate::model::labels::{LabelOwner, Labels};
 use crate::model::share;
+use crate::model::window::Window;
 use crate::planted::planted;
 use crate::protocol::command::UsageLine;
 use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_FIRST};
@@ -71,6 +67,7 @@ use changes::ChangeLog;
 use credentials::Credentials;
 use index::Index;
 use licensing::Licensing;
+use records::CatalogMeta;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -89,7 +86,7 @@ pub struct Catalog {
     credentials: Credentials,
     labels: Table<LabelOwner, Tagged<Labels>>,
     pub(crate) staging: Staging,
-    pub(crate) replies: Replies,
+    pub(crate) replies: RememberedReplies,
     index: Index,
     changes: ChangeLog,
     credited: overage::CreditedMeters,
@@ -126,7 +123,7 @@ impl Catalog {
             credentials: Credentials::new(),
             labels: Table::new(records::KIND_LABELS),
             staging: Staging::new(records::KIND_STAGED),
-            replies: Replies::new(),
+            replies: RememberedReplies::new(),
             index: Index::default(),
             changes: ChangeLog::default(),
             credited: overage::CreditedMeters::default(),

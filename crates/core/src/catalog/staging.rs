@@ -6,8 +6,6 @@
 //! which is checked with every admin command. When a new upload needs the space, the one that has
 //! been inactive longest is dropped.
 
-pub use crate::protocol::admin::PARTS_MAX;
-
 use crate::base::table::Table;
 use crate::base::time::LedgerTime;
 use crate::model::account::Name;
@@ -55,7 +53,7 @@ pub struct Part {
 
 /// What is counted of an upload: a function of its parts.
 #[derive(Clone, Copy, Debug, Default)]
-struct Upload {
+struct StagedUpload {
     newest: LedgerTime,
     parts: usize,
     bytes: usize,
@@ -65,7 +63,7 @@ struct Upload {
 #[derive(Clone, Debug)]
 pub(crate) struct Staging {
     parts: Table<PartKey, Part>,
-    uploads: BTreeMap<UploadKey, Upload>,
+    uploads: BTreeMap<UploadKey, StagedUpload>,
 }
 
 impl Staging {
@@ -136,7 +134,7 @@ impl Staging {
 
     /// Drops the uploads that have expired.
     pub(crate) fn age(&mut self, now: LedgerTime) {
-        let is_old = |upload: &Upload| now.0.saturating_sub(upload.newest.0) > UPLOAD_TTL_MS;
+        let is_old = |upload: &StagedUpload| now.0.saturating_sub(upload.newest.0) > UPLOAD_TTL_MS;
         while let Some(key) = self
             .uploads
             .iter()

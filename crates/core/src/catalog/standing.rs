@@ -85,13 +85,13 @@ impl LicenseRecord {
 
 /// A plan and the overrides in force. Licenses with the same standing grant the same limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct EffectivePlan {
     pub(super) plan: Name,
     pub(super) version: Option<u32>,
     overrides: BTreeMap<Name, Amount>,
 }
 
-impl Standing {
+impl EffectivePlan {
     /// The standing of a license, or `None` if it does not allow use.
     pub(super) fn of(license: &License, record: &LicenseRecord) -> Option<Self> {
         let names = record.terms.overrides.keys();

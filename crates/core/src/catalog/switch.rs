@@ -8,14 +8,15 @@
 //!
 //! [`crate::ledger::admin`] decides whether a license may switch.
 
-pub use crate::model::catalog::{CountedPlan, OnSwitch, SwitchedWindow};
-
 use super::Catalog;
 use crate::base::ids::Units;
 use crate::base::time::LedgerTime;
-use crate::model::account::{NAME_BYTES_MAX, Name, Per, Window, WindowId};
+use crate::model::account::{NAME_BYTES_MAX, Name, Per, WindowId};
 use crate::model::calendar::{Calendar, GRACE_MS, Span};
-use crate::model::catalog::{Allowance, LIMITS_PER_PLAN_MAX, License, Limit, Plan};
+use crate::model::catalog::{
+    Allowance, CountedPlan, LIMITS_PER_PLAN_MAX, License, Limit, OnSwitch, Plan, SwitchedWindow,
+};
+use crate::model::window::Window;
 use crate::planted::planted;
 use std::collections::BTreeMap;
 

@@ -49,7 +49,7 @@ pub struct GuardedClock {
 
 /// What the clocks say.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reading {
+pub struct ClockReading {
     /// The time to stamp.
     pub time: LedgerTime,
     /// Whether a majority of the voters agrees on it, and may be believed.
@@ -95,9 +95,14 @@ impl GuardedClock {
 
     /// Reads the clock; `own_wall` is this node's.
     #[must_use]
-    pub fn read(&mut self, now: Mono, own_wall: LedgerTime, voters: &BTreeSet<NodeId>) -> Reading {
+    pub fn read(
+        &mut self,
+        now: Mono,
+        own_wall: LedgerTime,
+        voters: &BTreeSet<NodeId>,
+    ) -> ClockReading {
         planted!(ledger_time_by_the_leaders_own_clock, {
-            return Reading {
+            return ClockReading {
                 time: own_wall,
                 agreed: true,
                 heard: true,
@@ -127,7 +132,7 @@ impl GuardedClock {
         if !agreed || leaps {
             // Our own pace may be too fast by the drift, and time must not be early by that.
             let least = self.anchor.0.plus_ms(elapsed - drift_ms);
-            return Reading {
+            return ClockReading {
                 time: time.clamp(least, paced.plus_ms(STEP_MAX_MS)),
                 agreed: false,
                 heard,
@@ -137,7 +142,7 @@ impl GuardedClock {
         }
         (self.anchor, self.was_right) = ((time, now), true);
         readings.retain(|_, ahead| !is_near(*ahead));
-        Reading {
+        ClockReading {
             time,
             agreed: true,
             heard,

@@ -3,7 +3,7 @@
 //!
 //! The functions are pure: the caller says which nodes are alive, and the ledger says who owns each
 //! slot. Each proposal carries the epochs that it expects, so a leader that stalled and wakes up
-//! changes nothing (see the compare-and-set in [`crate::ledger::slots`]).
+//! changes nothing (see the compare-and-set in [`crate::ledger::tables::slots`]).
 //!
 //! A slot with a live owner moves only after the owner has released it ([`surplus`]), because its
 //! pool would otherwise be stranded. A drained node releases its slots and gets no new ones, unless

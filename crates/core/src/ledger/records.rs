@@ -5,142 +5,35 @@
 //! order of enum variants is stored on disk, so add new variants only at the end.
 
 use super::Ledger;
-use super::absence::Absence;
 use super::accounts::Row;
+use super::accounts::credits::Credit;
+use super::accounts::losses::Lost;
+use super::accounts::suspense::SuspenseKey;
+use super::accounts::tally::Tally;
+use super::accounts::usage::UsageKey;
 use super::admin::access::{AccessKey, AccessRecord};
 use super::billing::stored::{BillingKey, BillingRecord};
-use super::cluster_id::ClusterIdEntry;
-use super::credits::Credit;
-use super::delivery::{DeliveryKey, DeliveryRecord};
-use super::events::Event;
-use super::key_activity::LastSeen;
-use super::losses::Lost;
-use super::seats::Seat;
-use super::sessions::Session;
-use super::slots::{NodeEntry, SlotEntry};
-use super::tally::Tally;
-use crate::base::digest::StableHasher;
+use super::tables::Meta;
+use super::tables::absence::Absence;
+use super::tables::cluster_id::ClusterIdEntry;
+use super::tables::delivery::{DeliveryKey, DeliveryRecord};
+use super::tables::events::Event;
+use super::tables::key_activity::LastSeen;
+use super::tables::seats::Seat;
+use super::tables::sessions::Session;
+use super::tables::slots::{NodeEntry, SlotEntry};
 use crate::base::ids::{Boot, Incarnation, NodeId, SessionId, Slot, Units};
 use crate::base::tagged::Tagged;
-use crate::base::time::LedgerTime;
-use crate::catalog::{CatalogKey, CatalogRecord};
-use crate::model::account::{AccountId, Environment, Name};
+use crate::catalog::records::{CatalogKey, CatalogRecord};
+use crate::model::account::{AccountId, Name};
 use crate::model::catalog::PepperId;
 use crate::protocol::seats::SeatId;
+use crate::protocol::version::CLUSTER_VERSION;
 use serde::{Deserialize, Serialize};
-use std::hash::Hash;
-use std::sync::Arc;
-
-pub(crate) const KIND_META: u8 = 1;
-pub(crate) const KIND_NODE: u8 = 2;
-pub(crate) const KIND_SLOT: u8 = 3;
-pub(crate) const KIND_SESSION: u8 = 4;
-pub(crate) const KIND_ACCOUNT: u8 = 5;
-pub(crate) const KIND_USAGE: u8 = 6;
-pub(crate) const KIND_SUSPENSE: u8 = 7;
-pub(crate) const KIND_PEPPER: u8 = 8;
-pub(crate) const KIND_DRAINED: u8 = 9;
-pub(crate) const KIND_ABSENCE: u8 = 10;
-pub(crate) const KIND_CLUSTER_ID: u8 = 11;
-pub(crate) const KIND_TALLY: u8 = 20;
-pub(crate) const KIND_CREDIT: u8 = 21;
-pub(crate) const KIND_EVENT: u8 = 22;
-pub(crate) const KIND_LOST: u8 = 23;
-pub(crate) const KIND_SEAT: u8 = 25;
-pub(crate) const KIND_LAST_USE: u8 = 28;
-pub(crate) const KIND_MANY_NETWORKS: u8 = 29;
 
 /// After how many records a restore clears the lists of changed keys, which would otherwise grow to
 /// hold every key of the ledger.
 const RESTORED_AT_ONCE: usize = 4096;
-
-/// Keys of one license counted apart in one hour; more are summed under `other`.
-pub const USAGE_KEYS_PER_HOUR_MAX: usize = 1000;
-
-pub use crate::protocol::version::CLUSTER_VERSION;
-
-/// Counters and clocks of the ledger.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Meta {
-    /// The life of this data.
-    pub incarnation: Incarnation,
-    /// What `apply` means.
-    pub cluster_version: u32,
-    /// Last applied index.
-    pub index: u64,
-    /// Ledger time.
-    pub time: LedgerTime,
-    /// Last boot given out.
-    pub last_boot: Boot,
-    /// Last session given out.
-    pub last_session: SessionId,
-    /// Index of the newest change of the slot table.
-    pub routes_index: u64,
-    /// Number and hash of the newest audit entry.
-    pub audit_head: (u64, [u8; 32]),
-}
-
-impl Meta {
-    pub(crate) fn new(incarnation: Incarnation) -> Self {
-        Self {
-            incarnation,
-            cluster_version: crate::protocol::version::CLUSTER_VERSION_FIRST,
-            index: 0,
-            time: LedgerTime(0),
-            last_boot: Boot(0),
-            last_session: SessionId(0),
-            routes_index: 0,
-            audit_head: (0, [0; 32]),
-        }
-    }
-
-    pub(crate) fn digest(&self) -> u128 {
-        let mut hasher = StableHasher::default();
-        (KIND_META, self).hash(&mut hasher);
-        hasher.take128()
-    }
-}
-
-/// A usage record: one meter of one key of one license in one hour, or, once that is long over, in
-/// one day. `key: None` sums the rest.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct UsageKey {
-    /// The license.
-    pub license: Name,
-    /// The hour since 1970 in which the usage happened, or in which an undated report was settled.
-    /// The record of a whole day has the day's first hour.
-    pub hour: u64,
-    /// Live or test.
-    pub environment: Environment,
-    /// The meter.
-    pub meter: Name,
-    /// The key; `None` beyond [`USAGE_KEYS_PER_HOUR_MAX`].
-    pub key: Option<Name>,
-}
-
-impl UsageKey {
-    /// A key that sorts before every key of a license from an hour on, and after all of the hour
-    /// before.
-    pub(crate) fn first_of(license: &Name, hour: u64) -> Self {
-        Self {
-            license: license.clone(),
-            hour,
-            environment: Environment::Live,
-            meter: Name::least(),
-            key: None,
-        }
-    }
-}
-
-/// Where use of an unknown name is kept. `name: None` sums what exceeds the bound of names; under
-/// session 0 stands what exceeds the bound of sessions, too.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct SuspenseKey {
-    /// The session that reported it.
-    pub session: SessionId,
-    /// The account, license or license/key/meter it named.
-    pub name: Option<Arc<str>>,
-}
 
 /// The name of a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -240,6 +133,18 @@ pub enum Record {
     Delivery(Box<DeliveryRecord>),
 }
 
+impl From<BillingKey> for RecordKey {
+    fn from(key: BillingKey) -> Self {
+        Self::Billing(Box::new(key))
+    }
+}
+
+impl From<BillingRecord> for Record {
+    fn from(record: BillingRecord) -> Self {
+        Self::Billing(Box::new(Tagged(record)))
+    }
+}
+
 /// Why records make no ledger.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
@@ -294,7 +199,7 @@ impl Ledger {
                 .into_iter()
                 .map(RecordKey::Catalog),
         );
-        keys.extend(self.billing.take_dirty());
+        keys.extend(self.billing.take_dirty().map(RecordKey::from));
         let seats = self.seats.records.take_dirty().into_iter();
         keys.extend(seats.map(RecordKey::Seat));
         let pepper = self.pepper.take_dirty().into_iter();
@@ -332,7 +237,7 @@ impl Ledger {
             RecordKey::Suspense(key) => self.suspense.get(key).copied().map(Record::Suspense),
             RecordKey::Catalog(key) => self.catalog.record(key).map(Record::Catalog),
             RecordKey::Seat(id) => self.seats.records.get(id).cloned().map(Record::Seat),
-            RecordKey::Billing(key) => self.billing.record(key),
+            RecordKey::Billing(key) => self.billing.record(key).map(Record::from),
             RecordKey::Pepper => self.pepper().map(Record::Pepper),
             RecordKey::Drained(node) => self.is_drained(*node).then_some(Record::Drained),
             RecordKey::Absence(boot) => self.absence(*boot).map(Record::Absence),
@@ -393,7 +298,7 @@ impl Ledger {
                 .records()
                 .map(|(k, v)| (RecordKey::Catalog(k), Record::Catalog(v))),
         )
-        .chain(self.billing.records())
+        .chain(self.billing.records().map(|(k, v)| (k.into(), v.into())))
         .chain(
             self.pepper()
                 .map(|v| (RecordKey::Pepper, Record::Pepper(v))),
@@ -533,11 +438,10 @@ impl Ledger {
                 (key, _) => return Err(RestoreError::Kind(key)),
             }
         }
-        ledger.meta = meta.ok_or(RestoreError::NoMeta)?;
-        ledger
-            .catalog
-            .set_cluster_version(ledger.meta.cluster_version);
-        ledger.usage.past_changed_at = ledger.meta.index;
+        let meta = meta.ok_or(RestoreError::NoMeta)?;
+        ledger.catalog.set_cluster_version(meta.cluster_version);
+        ledger.usage.past_changed_at = meta.index;
+        ledger.meta = meta;
         ledger.take_dirty();
         Ok(ledger)
     }

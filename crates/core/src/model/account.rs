@@ -14,6 +14,7 @@
 //! customer sort next to each other. Parsing rejects every id that is not canonical, so malformed
 //! input is stopped where it is decoded. [`crate::catalog`] finds the limit of an account.
 
+// The supported API names this type by this path too. This workspace imports it from `window`.
 pub use crate::model::window::Window;
 
 use crate::base::ids::Slot;

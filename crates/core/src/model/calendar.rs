@@ -4,12 +4,10 @@
 //! so every replica and edge computes the same boundaries whatever time zone database its build
 //! has. The last part of an account id ([`crate::model::account`]) names a window.
 
-pub use crate::model::zone::{RULE_BYTES_MAX, RuleError, ZoneRule};
-
 use crate::base::time::{HOUR_MS, LedgerTime};
-use crate::model::account::{Window, WindowId};
-use crate::model::window::MINUTE_MS;
-use crate::model::zone::{Clock, Era};
+use crate::model::account::WindowId;
+use crate::model::window::{MINUTE_MS, Window};
+use crate::model::zone::{Era, ZoneClock, ZoneRule};
 use jiff::civil::{Date, Weekday};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -246,7 +244,7 @@ impl Calendar {
         self.span_by_clock(clock, window, time)
     }
 
-    fn span_by_clock(&self, clock: &Clock, window: Window, time: LedgerTime) -> Option<Span> {
+    fn span_by_clock(&self, clock: &ZoneClock, window: Window, time: LedgerTime) -> Option<Span> {
         if window == Window::Hour {
             if !clock.has_local_hours() {
                 return Span::aligned(time, HOUR_MS);
@@ -382,6 +380,7 @@ impl Calendar {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::zone::RULE_BYTES_MAX;
     use expect_test::{Expect, expect};
     use jiff::Timestamp;
 

@@ -15,9 +15,10 @@
 
 use crate::base::ids::Units;
 use crate::base::time::LedgerTime;
-use crate::model::account::{Environment, Name, Per, Window};
+use crate::model::account::{Environment, Name, Per};
 use crate::model::calendar::{Changed, StatedCalendar};
 use crate::model::rate::Rate;
+use crate::model::window::Window;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use subtle::{Choice, ConstantTimeEq};

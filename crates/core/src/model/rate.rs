@@ -43,15 +43,15 @@ const _: () = assert!(HIGH_BURST_MAX.checked_mul(MS_PER_HOUR).is_some());
 #[serde(try_from = "u64", into = "u64")]
 pub struct Rate(u64);
 
-/// Why a text or a number is no rate.
+/// Why a string or a number is not a valid rate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RateError {
-    /// The text has another form.
+    /// The string is not an amount followed by a period.
     #[error(
         "`{0}` is not a rate: expected an amount and a period, such as 10/s, 100/15min or 5MB/s"
     )]
     Form(String),
-    /// Nothing would ever pass.
+    /// The rate is zero, so no check would ever pass.
     #[error("a rate of 0 would refuse every request: expected at least 1/h")]
     Zero,
     /// More than the highest rate.
@@ -89,13 +89,13 @@ pub enum RateError {
 }
 
 impl Rate {
-    /// No units at all: what is left of a rate that was given away.
+    /// The rate that refills nothing.
     pub const ZERO: Self = Self(0);
 
-    /// So many units per hour.
+    /// A rate of this many units per hour.
     ///
     /// # Errors
-    /// [`RateError::TooHigh`] beyond [`HIGH_RATE_PER_SECOND_MAX`] a second.
+    /// Returns [`RateError::TooHigh`] above [`HIGH_RATE_PER_SECOND_MAX`] units a second.
     pub fn per_hour(units: u64) -> Result<Self, RateError> {
         if units > PER_HOUR_MAX {
             return Err(RateError::TooHigh);
@@ -103,7 +103,7 @@ impl Rate {
         Ok(Self(units))
     }
 
-    /// So many units per hour, or the highest rate where that is less.
+    /// A rate of this many units per hour, capped at the highest rate.
     #[must_use]
     pub fn per_hour_at_most(units: u64) -> Self {
         Self(units.min(PER_HOUR_MAX))
@@ -121,7 +121,7 @@ impl Rate {
         self.0 / SECONDS_PER_HOUR
     }
 
-    /// What is left when `part` is given away; nothing where that is more.
+    /// Subtracts `part`, stopping at zero.
     #[must_use]
     pub fn less(self, part: Self) -> Self {
         Self(self.0.saturating_sub(part.0))
@@ -154,26 +154,24 @@ impl fmt::Display for Rate {
     }
 }
 
-/// So many units in [parts](Bucket::parts).
+/// Converts units to [parts](Bucket::parts).
 pub(crate) fn parts_of(units: Units) -> u64 {
     units.saturating_mul(MS_PER_HOUR)
 }
 
-/// Units that come back at a rate, up to a cap. Over any time T it gives at most
-/// `cap + refill · T`.
+/// A token bucket. In any period T it gives at most `cap + refill · T` units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bucket {
     refill: Rate,
     cap: Units,
-    /// What is in it, in parts of a unit.
+    /// The contents, in [parts](Self::parts) of a unit.
     level: u64,
-    /// Up to when the refill is counted.
+    /// The time up to which the refill is included in `level`.
     at: Mono,
 }
 
 impl Bucket {
-    /// An empty one that fills from now on. `cap` is at most [`HIGH_BURST_MAX`]; beyond it that
-    /// much counts.
+    /// Creates an empty bucket that fills from now on. The cap is limited to [`HIGH_BURST_MAX`].
     #[must_use]
     pub fn empty(now: Mono, refill: Rate, cap: Units) -> Self {
         Self {
@@ -184,7 +182,7 @@ impl Bucket {
         }
     }
 
-    /// A full one.
+    /// Creates a full bucket.
     #[must_use]
     pub fn full(now: Mono, refill: Rate, cap: Units) -> Self {
         let mut bucket = Self::empty(now, refill, cap);
@@ -192,25 +190,25 @@ impl Bucket {
         bucket
     }
 
-    /// What it refills at.
+    /// The refill rate.
     #[must_use]
     pub fn refill(&self) -> Rate {
         self.refill
     }
 
-    /// What it holds at most.
+    /// The most units that the bucket can hold.
     #[must_use]
     pub fn cap(&self) -> Units {
         self.cap
     }
 
-    /// Whole units in it.
+    /// The whole units in the bucket.
     pub fn units(&mut self, now: Mono) -> Units {
         self.advance(now);
         self.level / MS_PER_HOUR
     }
 
-    /// Takes units out, all or none; answers whether they were there.
+    /// Takes all of `units` and returns true, or takes none and returns false.
     pub fn take(&mut self, now: Mono, units: Units) -> bool {
         self.advance(now);
         let taken = units
@@ -220,33 +218,32 @@ impl Bucket {
             return false;
         };
         if self.level.saturating_add(self.refill.0) > self.level_max() {
-            // It was full, or is within this millisecond: what comes in that may not have found
-            // room.
+            // The bucket may have been full during this millisecond, so its refill is not counted.
             self.at = self.at.max(now.plus_ms(1));
         }
         self.level = rest;
         true
     }
 
-    /// Puts units in that another bucket paid for; what does not fit is lost.
+    /// Adds units that were taken from another bucket. Those above the cap are lost.
     pub fn put(&mut self, now: Mono, units: Units) {
         self.put_parts(now, parts_of(units));
     }
 
-    /// What is in it, in parts of a unit: one unit an hour brings one in a millisecond.
+    /// The contents in parts of a unit. A rate of one unit per hour adds one part per millisecond.
     pub fn parts(&mut self, now: Mono) -> u64 {
         self.advance(now);
         self.level
     }
 
-    /// As [`Bucket::put`], of such parts.
+    /// Like [`Bucket::put`], in [parts](Self::parts) of a unit.
     pub fn put_parts(&mut self, now: Mono, parts: u64) {
         self.advance(now);
         self.level = self.level.saturating_add(parts).min(self.level_max());
     }
 
-    /// Gives it another refill and cap. What lies above a lower cap is lost; a higher one brings
-    /// nothing along.
+    /// Changes the refill rate and the cap. Units above a lower cap are lost, and a higher cap adds
+    /// no units.
     pub fn reshape(&mut self, now: Mono, refill: Rate, cap: Units) {
         self.advance(now);
         self.refill = refill;
@@ -255,8 +252,8 @@ impl Bucket {
         self.at = self.at.max(now.plus_ms(1));
     }
 
-    /// How long until so many units have come in all, whatever the cap is; `None` when they never
-    /// will.
+    /// The milliseconds until the contents plus the refill amount to `units`, ignoring the cap.
+    /// Returns `None` if they never will.
     pub fn ms_until(&mut self, now: Mono, units: Units) -> Option<u64> {
         self.advance(now);
         let lacking = units.saturating_mul(MS_PER_HOUR).saturating_sub(self.level);

@@ -9,10 +9,8 @@
 //! caller who can omit or choose its name can therefore use the limit more than once. Names must
 //! come from the operator's own authentication, not from the caller.
 
-pub use crate::model::account::{UNNAMED, network};
-
 use crate::base::hex;
-use crate::model::account::{AccountId, Name, Per};
+use crate::model::account::{AccountId, Name, Per, UNNAMED, network};
 use crate::model::principal::{Principal, PrincipalLimit};
 use core::net::IpAddr;
 use sha2::{Digest, Sha256};
@@ -183,7 +181,8 @@ mod tests {
 
     #[test]
     fn addresses_of_one_network_are_one() {
-        let network = |text: &str| super::network(text.parse().unwrap()).to_string();
+        let network =
+            |text: &str| crate::model::account::network(text.parse().unwrap()).to_string();
         assert_eq!(network("203.0.113.9"), "203.0.113.9");
         assert_eq!(network("::ffff:203.0.113.9"), "203.0.113.9");
         assert_eq!(network("2001:db8:1:2:3:4:5:6"), "2001:db8:1:2::");

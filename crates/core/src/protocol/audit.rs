@@ -22,7 +22,7 @@ pub const VALUE_BYTES_MAX: usize = 4096;
 const ENCODING: &[u8] = b"tollgate-audit-1\0";
 
 /// Number and hash of the newest entry; `(0, [0; 32])` before the first.
-pub type Head = (u64, [u8; 32]);
+pub type AuditHead = (u64, [u8; 32]);
 
 /// What was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -114,7 +114,7 @@ impl AuditEntry {
 
     /// The head of a chain that ends with this entry.
     #[must_use]
-    pub fn head(&self) -> Head {
+    pub fn head(&self) -> AuditHead {
         (self.seq, self.hash)
     }
 }
@@ -180,9 +180,9 @@ pub fn verify(entries: &[AuditEntry]) -> Result<(), ChainError> {
 /// # Errors
 /// [`ChainError`] names the first entry that does not fit.
 pub fn verify_from<'a>(
-    head: Head,
+    head: AuditHead,
     entries: impl IntoIterator<Item = &'a AuditEntry>,
-) -> Result<Head, ChainError> {
+) -> Result<AuditHead, ChainError> {
     let (mut last, mut previous) = head;
     for entry in entries {
         let (seq, expected) = (entry.seq, last.saturating_add(1));

@@ -2,7 +2,8 @@
 
 use super::admin::Item;
 use super::item::{ItemView, LicenseView, TaggedItem};
-use crate::model::calendar::{Zone, ZoneRule};
+use crate::model::calendar::Zone;
+use crate::model::zone::ZoneRule;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -19,8 +19,8 @@ use crate::protocol::seats::{SeatAnswers, SeatAsks};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Most lines in one [`Position`], one [`Report`] list or one slot of a `Lease`: bounds frames and
-/// applies.
+/// The most lines in one [`Position`], in one list of a [`Report`], or in one slot of a `Lease`. It
+/// bounds the size of frames and the time to apply a command.
 pub const LINES_MAX: usize = 512;
 
 /// One log entry.
@@ -35,27 +35,27 @@ pub struct Entry {
 /// A change asked of the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// A node started: number its boot.
+    /// Gives a node that has started its boot number.
     OpenNode(OpenNode),
-    /// An edge started: number its boot, in a new session or one it goes on with.
+    /// Gives an edge that has started its boot number, in a new or an existing session.
     OpenSession(OpenSession),
     /// Slots get an owner, if their epoch is still the expected one.
     Assign(Assign),
     /// An issuer's totals.
     Position(Position),
-    /// An edge's use.
+    /// An edge's usage.
     Report(Report),
     /// A session ends.
     CloseSession(CloseSession),
-    /// Ledger time goes on; sessions past retention end.
+    /// Advances ledger time, and does the work that is due, such as closing windows.
     Tick,
     /// A change of the catalog or a controlled correction, with its audit entry.
     Admin(Box<AdminCommand>),
-    /// A node that starts says which pepper it has; the first one named is the cluster's.
+    /// Names the pepper of a node that is starting. The first one becomes the cluster's.
     NamePepper(PepperId),
-    /// A node says which edges it misses, and which are back.
+    /// Reports which edges are silent, and which have returned.
     Attendance(Attendance),
-    /// An issuer has lost slots, and tells the next ones what its buckets of rates had.
+    /// Passes the rate buckets of slots that an issuer has lost to the next issuers.
     HandOver(Vec<Buckets>),
     /// Gives the cluster its id, unless it has one. It needs cluster version 2.
     SetClusterId(Tagged<SetClusterId>),
@@ -87,18 +87,17 @@ pub struct SetClusterId {
     pub id: ClusterId,
 }
 
-/// What was in an issuer's own buckets of one slot when it learned that its epoch is over.
+/// The contents of one slot's central buckets when their issuer learned that its epoch had ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Buckets {
     /// The slot.
     pub slot: Slot,
     /// The epoch that is over; only the next one may use this.
     pub epoch: Epoch,
-    /// Buckets that no line names are full, or have been filling for so long at least, in ms by any
-    /// clock.
+    /// A bucket without a line is full, or has been filling for at least this many milliseconds by
+    /// any clock.
     pub filled_ms: u64,
-    /// Which part of the slot's lines this is, from 0, and how many there are. Unless all come,
-    /// none counts.
+    /// The index of this part, and the number of parts. The parts count only if all of them arrive.
     pub part: (u16, u16),
     /// Rates that were in use.
     pub lines: Vec<BucketLine>,
@@ -109,30 +108,29 @@ pub struct Buckets {
 pub struct BucketLine {
     /// The account.
     pub account: AccountId,
-    /// What its bucket had, beside the shares of edges, as [`crate::model::rate::Bucket::parts`]
-    /// counts.
+    /// The contents of its central bucket, in [parts](crate::model::rate::Bucket::parts) of a unit.
     pub parts: u64,
-    /// For how long it must not be forgotten, in ms: until its bucket would be full by this limit
-    /// and all former ones.
+    /// For how many milliseconds the account must be remembered, which is until its bucket would be
+    /// full under this and all earlier limits.
     pub kept_ms: u64,
 }
 
-/// See [`Command::Attendance`]; at most [`LINES_MAX`] boots in each list.
-/// [`crate::ledger::absence`] says why none of it does harm that is wrong, late or repeated.
+/// See [`Command::Attendance`]. Each list has at most [`LINES_MAX`] boots.
+/// [`crate::ledger::tables::absence`] explains why a wrong, late or repeated one does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attendance {
     /// Edges that have been silent: they are absent from now on.
     pub silent: Vec<Boot>,
     /// Edges whose absence, under this log index, has lasted longer than any share.
     pub gone: Vec<(Boot, u64)>,
-    /// Absent edges that were heard.
+    /// Absent edges that have sent a message again.
     pub back: Vec<Boot>,
 }
 
 /// See [`Command::OpenNode`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenNode {
-    /// The node, by the id in its data folder.
+    /// The node, by the id in its data directory.
     pub node: NodeId,
     /// Its start number; the same one gets the same boot.
     pub nonce: Nonce,
@@ -141,13 +139,14 @@ pub struct OpenNode {
 /// See [`Command::OpenSession`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSession {
-    /// The session to go on with (from the journal); `None` asks for a new one.
+    /// The session to resume from the journal, or `None` for a new one.
     pub session: Option<SessionId>,
-    /// The start number: counted up in the journal, or drawn at random where there is none.
+    /// The start number. The journal counts starts, and an edge without one chooses a random
+    /// number.
     pub nonce: Nonce,
     /// The edge's name in its certificate.
     pub identity: Name,
-    /// The life of the data the edge believes in; another one is refused.
+    /// The incarnation that the edge expects. The command is refused if the cluster has another.
     pub incarnation: Incarnation,
 }
 
@@ -162,7 +161,7 @@ pub struct Assign {
     pub boot: Boot,
 }
 
-/// An issuer's statement of what it acquired and returned in all under one epoch.
+/// An issuer's totals of the units that it has acquired and returned under one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
     /// The slot.
@@ -178,9 +177,10 @@ pub struct Position {
 pub struct PositionLine {
     /// The account.
     pub account: AccountId,
-    /// Units acquired under this epoch in all, if the ledger has room for them.
+    /// The total to acquire under this epoch, as far as the ledger has room.
     pub acquired_total: Units,
-    /// Units returned under this epoch in all; may exceed what was acquired (carried units).
+    /// The total returned under this epoch. It can exceed the acquired total, because edges also
+    /// surrender units of earlier epochs.
     pub returned_total: Units,
 }
 
@@ -191,13 +191,13 @@ pub struct Report {
     pub session: SessionId,
     /// The boot that sends it; not part of the hash, so that a later boot can send it again.
     pub boot: Boot,
-    /// Its number: the one after the last applied, or it is a repeat, or there is a gap.
+    /// Its number. It is applied only if this directly follows the last applied number.
     pub seq: Seq,
     /// [`Report::content_hash`] of the lines.
     pub hash: u64,
-    /// What moves quota accounts.
+    /// The usage of quota accounts.
     pub spent: Vec<SpentLine>,
-    /// What is counted once per meter, for billing.
+    /// The usage of meters, for billing.
     pub usage: Vec<UsageLine>,
 }
 
@@ -261,7 +261,7 @@ pub enum Reply {
     Malformed(Arc<str>),
     /// To [`Command::NamePepper`].
     NamePepper(NamePepperReply),
-    /// To a command whose sender sees in its replica what came of it.
+    /// To a command whose sender sees the result in its replica.
     Noted,
     /// To [`Command::Seats`].
     Seats(Tagged<SeatAnswers>),
@@ -272,7 +272,7 @@ pub enum Reply {
 pub enum OpenNodeReply {
     /// The boot that goes with the nonce.
     Boot(Boot),
-    /// A later start of this node was already numbered: this process is a dead one.
+    /// A later start of this node already has a boot number, so this process must stop.
     StaleNonce {
         /// The newest start number seen.
         last: Nonce,
@@ -303,7 +303,7 @@ pub enum OpenSessionReply {
         /// The last report applied.
         last_seq: Seq,
     },
-    /// A later start went on with this session: this process is a dead one.
+    /// A later start has resumed this session, so this process must stop.
     StaleNonce {
         /// The newest start number seen.
         last: Nonce,
@@ -312,14 +312,13 @@ pub enum OpenSessionReply {
     Unknown,
     /// The session ended, by close or by retention.
     Expired,
-    /// The data of this cluster is another life: open a new session.
+    /// The cluster has another incarnation, so the edge must open a new session.
     OtherIncarnation {
         /// The cluster's.
         current: Incarnation,
     },
-    /// The identity has as many open sessions as are kept: keep a journal, so that a restart goes
-    /// on with its session, or close sessions that are left; each ends by itself after 35 days of
-    /// silence.
+    /// The identity has the maximum number of open sessions. An edge with a journal avoids this by
+    /// resuming its session. An abandoned session expires after 35 days of silence.
     TooMany {
         /// How many are kept.
         limit: u64,
@@ -353,7 +352,7 @@ pub struct PositionReply {
 /// What became of a [`Position`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PositionOutcome {
-    /// Judged line by line, in the order of the lines.
+    /// The outcome of each line, in order.
     Lines(Vec<(AccountId, LineOutcome)>),
     /// The slot has another epoch: nothing changed.
     WrongEpoch {
@@ -365,16 +364,16 @@ pub enum PositionOutcome {
 /// What became of one line of a [`Position`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LineOutcome {
-    /// The totals that stand.
+    /// The totals that the ledger has recorded.
     Stands {
         /// May be less than asked.
         acquired_total: Units,
         /// Returned in all under this epoch.
         returned_total: Units,
     },
-    /// No limit is in force; returns still counted.
+    /// The account has no limit now. Returned units were still counted.
     NoLimit {
-        /// What stands from before.
+        /// The total that was acquired earlier.
         acquired_total: Units,
         /// Returned in all under this epoch.
         returned_total: Units,
@@ -402,7 +401,8 @@ pub enum ReportReply {
     Unknown,
     /// The session ended.
     Expired,
-    /// A report of this number with other contents was applied: never acknowledged.
+    /// A report with this number and different contents was applied. This one is never
+    /// acknowledged.
     HashMismatch {
         /// The number.
         seq: Seq,

@@ -1,10 +1,9 @@
 //! The messages between edges and nodes, and the bounds that both sides observe. See
 //! `docs/internals/protocol.md`.
 //!
-//! Every amount is a cumulative total, so a repeated, late or reordered message does no harm. Add
-//! new enum variants only at the end.
-
-pub use crate::model::principal::{Principal, PrincipalLimit};
+//! Every amount is a cumulative total, so a repeated, late or reordered message does no harm. The
+//! totals of a lease count from the start of an *opening*, which is the time during which an edge
+//! uses one lease number for an account. Add new enum variants only at the end.
 
 use crate::base::ids::{
     AskNo, Boot, ContactNo, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Rev, Revision, Seq,
@@ -13,6 +12,7 @@ use crate::base::ids::{
 use crate::base::tagged::{Advisory, Tagged};
 use crate::base::time::LedgerTime;
 use crate::model::account::{AccountId, Name};
+use crate::model::principal::Principal;
 use crate::model::share::Share;
 use crate::model::terms::CallerTerms;
 use crate::protocol::command::{ManyNetworks, Report, ReportReply};
@@ -23,34 +23,36 @@ use crate::protocol::traffic::CheckTotals;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Most lines in one [`Lease`]. An issuer answers a message as a whole, with a line for each of its
-/// lines: more would only make the first answer later.
+/// The most lines in one [`Lease`]. An issuer answers a message as a whole, so more lines would
+/// only delay the first answer.
 pub const LEASE_LINES_MAX: usize = 1024;
 
-/// Most bytes of one [`Lease`], every number counted at its widest. A quarter of what a frame of
-/// its class takes: the message and its answer both fit, whatever amounts are in them.
+/// The most bytes in one [`Lease`], counting every number at its largest size. This is a quarter of
+/// a frame, so the message and its answer always fit.
 pub const LEASE_BYTES_MAX: usize = 128 * 1024;
 
-/// K: the last hashes kept per session, and the most reports an edge may have unacknowledged.
+/// The most reports that an edge may have unacknowledged. The ledger keeps this many hashes for
+/// each session.
 pub const UNACKNOWLEDGED_MAX: usize = 8;
 
-/// An edge holds at most this part of a quota (5 %), which bounds what its crash can lose. An issuer
-/// grants no more at once, and an edge asks for no more than fills its cell up to it.
+/// An edge holds at most one part in this many of a quota (5%), which bounds what its crash can
+/// lose. Both the issuer's grants and the edge's requests keep to it.
 pub const HELD_PART: Units = 20;
 
-/// Most checks of one edge that wait for units of one account.
+/// The most asks that one edge may have in flight for one account.
 pub const ASKS_MAX: usize = 8;
 
-/// First frame, both ways. A mismatch closes the connection with both values named.
+/// The first frame in each direction. A mismatch closes the connection with an error that names
+/// both values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The cluster's name.
     pub cluster: Name,
-    /// The life of the data; `None` from an edge that has not seen one yet.
+    /// The cluster's incarnation, or `None` from an edge that has not learned it yet.
     pub incarnation: Option<Incarnation>,
     /// Who speaks.
     pub sender: Sender,
-    /// Lowest and highest protocol version spoken.
+    /// The lowest and highest protocol version that the sender supports.
     pub versions: (u16, u16),
 }
 
@@ -98,27 +100,28 @@ pub struct LeaseLine {
     pub account: AccountId,
     /// The opening this line belongs to.
     pub lease_no: LeaseNo,
-    /// Units of former openings that were in the cell when this one began; fixed by the first line.
+    /// The units of earlier openings that were in the cell when this one began. Only the first
+    /// line's value counts.
     pub carried: Units,
-    /// Units the edge wants granted under this opening in all.
+    /// The total that the edge wants to be granted under this opening.
     pub want_total: Units,
-    /// Units granted under this opening in all at which the largest waiting check would pass; at
-    /// most `want_total`, 0 when no check waits.
+    /// The granted total at which the largest waiting check would pass, or 0 if no check is
+    /// waiting. It is at most `want_total`.
     pub need_total: Units,
-    /// Units that left the cell for the issuer under this opening in all.
+    /// The total that the edge has surrendered under this opening.
     pub surrendered_total: Units,
-    /// Units used per second, smoothed: a hint for sizing, never part of the book.
+    /// The smoothed usage in units per second. It only helps to size grants.
     pub demand: Units,
-    /// The last line of this opening: everything was surrendered, the row may go.
+    /// True if the edge has surrendered everything and asks to end this opening.
     pub closing: bool,
 }
 
-/// Answer to a [`Lease`], or news for rows that waited.
+/// The answer to a [`Lease`], or a later update for accounts that were waiting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseAnswer {
     /// The boot it is for.
     pub boot: Boot,
-    /// The catalog revision it was computed at: a refusal is void on any higher one.
+    /// The catalog revision that it is based on. A higher revision ends its refusals.
     pub revision: Revision,
     /// One part per slot asked for.
     pub slots: Vec<SlotAnswer>,
@@ -167,43 +170,45 @@ pub struct AnswerLine {
     pub account: AccountId,
     /// The opening the totals belong to.
     pub lease_no: LeaseNo,
-    /// Units granted under it in all.
+    /// The total that was granted under this opening.
     pub granted_total: Units,
-    /// Units the issuer has taken back under it in all: the edge stops repeating itself.
+    /// The total of surrendered units that the issuer has accepted. The edge repeats its surrender
+    /// until this matches.
     pub surrendered_total: Units,
-    /// The `need_total` it judged: a `none_now` refuses so much and more, and says nothing of less.
-    /// 0 where no check waited.
+    /// The `need_total` that this answers, or 0 if no check was waiting. A `none_now` refuses that
+    /// need and any larger one, but not a smaller one.
     pub need_total: Units,
     /// Estimate of what is left for everyone: limit − settled + excess, from the issuer's replica.
     /// It includes credits, and is above the overage cap until overage begins.
     pub remaining: Units,
-    /// Where the request stands.
+    /// The state of the request.
     pub state: LeaseState,
 }
 
-/// Where a request for units stands.
+/// The state of a request for units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseState {
     /// The need is met.
     Granted,
-    /// A position is under way; ask again, never remember as a refusal.
+    /// The issuer is waiting for the ledger. This is not a refusal, and the edge asks again.
     Pending,
-    /// A recall is under way (at most 300 ms); ask again, never remember as a refusal.
+    /// The issuer is waiting for a recall, for at most 300 ms. This is not a refusal, and the edge
+    /// asks again.
     Recalling,
-    /// Nothing is left to lease or recall at this moment; remembered at most 1 s.
+    /// No units can be leased or recalled now. The edge remembers this for at most a second.
     NoneNow,
-    /// Everything is settled; remembered until the catalog changes.
+    /// The whole limit is settled. The edge remembers this until the catalog changes.
     NoneForGood,
-    /// The row is gone; `granted_total` is its last word.
+    /// The opening has ended, and `granted_total` is final.
     Closed,
     /// No limit is in force for the account.
     NoLimit,
-    /// The opening is older than a row that was dropped: take in what `granted_total` says beyond
-    /// what was seen, then draw a new `lease_no`.
+    /// The issuer has ended this opening or a later one. The edge deposits any part of
+    /// `granted_total` that it has not received yet, and continues under a new `lease_no`.
     Stale,
 }
 
-/// Asks every connected edge to hand in idle units of an account.
+/// Asks an edge to surrender the idle units of an account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recall {
     /// The slot.
@@ -214,8 +219,8 @@ pub struct Recall {
     pub account: AccountId,
     /// Its number, echoed by [`Held`].
     pub number: u64,
-    /// Units an edge whose checks are using them may keep; it hands in the rest. [`Units::MAX`]: it
-    /// only says what it holds.
+    /// The most units that an edge may keep if its checks are using them. With [`Self::CENSUS`] or
+    /// [`Self::COUNT`], the edge only says what it holds.
     pub keep: Units,
 }
 
@@ -228,8 +233,8 @@ impl Recall {
     pub const COUNT: Units = Units::MAX - 1;
 }
 
-/// Answer to a [`Recall`]; the units themselves come as a [`Lease`] with a higher
-/// `surrendered_total`, which goes out first.
+/// The answer to a [`Recall`]. The surrendered units are sent before it, in a [`Lease`] with a
+/// higher `surrendered_total`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
     /// The answering boot.
@@ -238,17 +243,19 @@ pub struct Held {
     pub number: u64,
     /// The account.
     pub account: AccountId,
-    /// Units kept: free, or in the hands of requests under way. From protocol 2 on, the answer to a
-    /// census or a count also includes usage that the ledger has not acknowledged.
+    /// The units that the edge has kept, whether free or held by running requests. From protocol 2
+    /// on, the answer to a census or a count also includes usage that the ledger has not
+    /// acknowledged.
     pub held: Units,
-    /// The opening that stands at the edge; 0 where none does.
+    /// The edge's current lease number, or 0 if it has no opening.
     pub lease_no: LeaseNo,
-    /// Units granted under it that had reached the edge. Where the issuer granted more, those were
-    /// under way when the recall came, and this is not the edge's last word.
+    /// The units of that opening that had reached the edge. If the issuer has granted more, the
+    /// recall overtook a grant, and the edge will hold more than it says.
     pub granted_seen: Units,
 }
 
-/// Asks who a credential is, and opens the rows of its accounts in the same round trip.
+/// Asks which caller a credential belongs to, and leases units of its accounts in the same round
+/// trip.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resolve {
     /// The edge's boot.
@@ -270,24 +277,24 @@ pub struct Resolve {
 /// Answer to a [`Resolve`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResolveAnswer {
-    /// The request's.
+    /// The nonce of the request.
     pub nonce: u64,
     /// The catalog revision it was computed at.
     pub revision: Revision,
-    /// Who it is, or why not.
+    /// The caller, or the reason for the refusal.
     pub outcome: ResolveOutcome,
     /// Rows of the principal's accounts where this node is their issuer; `None` where another is.
     pub lease: Option<SlotAnswer>,
 }
 
-/// Who a credential is.
+/// The result of looking up a credential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ResolveOutcome {
     /// A known caller.
     Principal(Arc<Principal>),
-    /// No such key, or another secret; which of the two is not said.
+    /// The key does not exist, or the secret is wrong. The answer does not say which.
     Invalid,
-    /// The key was revoked, or this secret ended.
+    /// The key was revoked, or this secret has expired.
     Revoked,
     /// The license does not allow use.
     LicenseSuspended,
@@ -306,18 +313,18 @@ pub enum ResolveOutcome {
 pub enum EdgeMessage {
     /// First frame.
     Hello(Hello),
-    /// Number my boot.
+    /// Asks the ledger for a boot number, in a new or an existing session.
     OpenSession {
-        /// The session to go on with.
+        /// The session to resume.
         session: Option<SessionId>,
         /// The start number.
         nonce: Nonce,
     },
-    /// Once a second.
+    /// An edge sends this once a second.
     Keepalive {
         /// The edge's boot.
         boot: Boot,
-        /// Echoed; the edge's own clock before sending, in ms: only it reads meaning into it.
+        /// The edge's clock before sending, in ms. The node returns it unchanged.
         sent_mark: u64,
         /// The catalog the edge has acted on.
         revision: Revision,
@@ -330,14 +337,14 @@ pub enum EdgeMessage {
     Held(Held),
     /// See [`Report`].
     Report(Report),
-    /// The stream ends; units were surrendered and reports acknowledged.
+    /// Ends the session, after all units were surrendered and all reports acknowledged.
     CloseSession {
         /// The last report.
         last_seq: Seq,
     },
-    /// What changed after this revision?
+    /// Asks which customers have changed since a revision.
     Changes {
-        /// The edge's.
+        /// The revision that the edge has.
         since: Revision,
     },
     /// See [`Demand`].
@@ -355,8 +362,8 @@ pub enum EdgeMessage {
     Traffic(Advisory<CheckTotals>),
 }
 
-/// What the ledger said of a report or an end, and of whose: an edge may be in another session by
-/// then.
+/// The ledger's reply to a report or to the closing of a session. It names the session, because the
+/// edge may have started another one by then.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionAnswer {
     /// The session it was about.
@@ -376,15 +383,15 @@ pub enum NodeMessage {
     Session(crate::protocol::command::OpenSessionReply),
     /// Answer to `Keepalive`.
     Keepalive {
-        /// The edge's, back.
+        /// The `sent_mark` of the keepalive.
         sent_mark: u64,
         /// Number of this contact, given by the node.
         contact: u64,
-        /// The node's own clock when it took the keepalive in, in ms.
+        /// The node's clock when it received the keepalive, in ms.
         received_mark: u64,
         /// How old the node's confirmed view is, in ms; `None` when it has none.
         confirmed_age_ms: Option<u64>,
-        /// The least that ledger time can be, as far as the node knows.
+        /// A lower bound on ledger time.
         time: LedgerTime,
         /// The node's catalog revision.
         revision: Revision,
@@ -403,7 +410,7 @@ pub enum NodeMessage {
     Closed(SessionAnswer),
     /// A hint: the catalog has a newer revision.
     Push {
-        /// The node's.
+        /// The node's revision.
         revision: Revision,
     },
     /// The slot table, or the part of it that changed; `index` orders tables of different nodes.
@@ -417,7 +424,7 @@ pub enum NodeMessage {
     Changes {
         /// The revision reached.
         revision: Revision,
-        /// Customers whose principals may differ; `None` when the node cannot tell: all.
+        /// The customers whose callers may have changed. `None` means that any of them may have.
         customers: Option<Vec<Name>>,
     },
     /// The node cannot serve the request; the edge asks another.
@@ -452,28 +459,28 @@ pub struct ApiRoutes {
     pub routes: Vec<crate::model::routes::Route>,
 }
 
-/// A node's answer to a keepalive, for shares: what the edge holds of this node may live on from
-/// the keepalive's sending.
+/// A node's answer to a keepalive. It extends the shares that this node has granted, counted from
+/// the sending of the keepalive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     /// The boot it is for.
     pub boot: Boot,
-    /// The keepalive's, back.
+    /// The `sent_mark` of the keepalive.
     pub sent_mark: u64,
     /// The edge's contact with this boot of the node.
     pub contact: ContactNo,
-    /// The node's own clock when it had taken the keepalive in, in ms: the edge compares how fast
-    /// it runs.
+    /// The node's clock after it received the keepalive, in ms. The edge uses it to detect a clock
+    /// that has stopped.
     pub received_mark: u64,
-    /// Whether the node could prove its view: without that, nothing is extended.
+    /// True if the node's replica is confirmed. Otherwise no share is extended.
     pub confirmed: bool,
     /// Log index of the node's newest change of the slot table.
     pub routes_index: u64,
 }
 
-/// What an edge tells an issuer of its rates and permits: what it wants, what it has taken in, what
-/// it holds from before. At most [`crate::model::share::SHARE_LINES_MAX`] lines of all kinds, and
-/// one part per slot.
+/// An edge's message to an issuer about rates and permits: its demand, the shares that it has
+/// received, and those that it holds from earlier epochs. It has one part for each slot, and at
+/// most [`crate::model::share::SHARE_LINES_MAX`] lines of all kinds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Demand {
     /// The edge's boot.
@@ -489,50 +496,51 @@ pub struct SlotDemand {
     pub slot: Slot,
     /// The epoch that the edge's shares belong to.
     pub epoch: Epoch,
-    /// What it holds of former epochs, until it was told what becomes of that.
+    /// The shares that the edge holds from earlier epochs. They are repeated until the issuer
+    /// answers.
     pub rejoin: Option<Rejoin>,
-    /// Accounts that want more or less, or took a share in.
+    /// The accounts whose demand has changed, or that have received a share.
     pub lines: Vec<DemandLine>,
     /// Checks that found nothing in their cells.
     pub asks: Vec<Ask>,
-    /// Asks that were served, of checks that did not pass after all and never will by that answer.
+    /// The asks that were served, but whose checks did not pass and will never use the answer.
     pub unused: Vec<(AccountId, AskNo)>,
 }
 
-/// What an edge holds of former epochs of a slot.
+/// The shares that an edge holds from earlier epochs of a slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejoin {
-    /// Its shares; for permits the larger of the cap and what is in use.
+    /// The shares. For permits, the cap includes those in use beyond it.
     pub held: Vec<(AccountId, Share)>,
-    /// The issuer answered for every other one before: it knows all by now.
+    /// True if the issuer has already answered for all other such shares.
     pub complete: bool,
 }
 
-/// Where an edge stands with one account.
+/// An edge's demand for one account, and the share that it holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DemandLine {
     /// The account.
     pub account: AccountId,
-    /// The newest share that the edge took in.
+    /// The revision of the newest share that the edge has received.
     pub rev: Rev,
-    /// Permits in use beyond that share, until their requests end. They only become fewer.
+    /// The permits in use beyond that share. Their number only falls, as requests end.
     pub beyond: Units,
-    /// Whatever it was given up to `rev` is void: it holds nothing of that, anywhere.
+    /// True if the edge holds nothing of the shares up to `rev`.
     pub void: bool,
-    /// What its checks want: units per hour; for permits, units in use and waited for.
+    /// The units per hour that its checks want. For permits, it is the number in use or waited for.
     pub demand: u64,
     /// The largest single check that lacked units; at least 1.
     pub cost: Units,
-    /// Units that its checks want at one moment, as in a batch; at least 1.
-    pub clump: Units,
-    /// Checks wait for what the issuer makes of this: it is not to be left to the next beat.
+    /// The units that its checks want at once. This is at least 1.
+    pub batch: Units,
+    /// True if checks are waiting, so that the issuer should not wait for its next tick.
     pub urgent: bool,
-    /// Checks have been refused for seconds.
+    /// True if checks have been refused for several seconds.
     pub pressed: bool,
-    /// Lately a check that lacked units did not wait for the issuer, or did in vain: only a share
-    /// serves such checks.
+    /// True if a recent check could not wait for the issuer, or timed out. Only a share can serve
+    /// such checks.
     pub needs_share: bool,
-    /// Units of a rate that share `rev` had no room for; they left the cell when it was taken in.
+    /// The units of a rate that left the cell because they did not fit into share `rev`.
     pub surrendered: Units,
 }
 
@@ -549,7 +557,7 @@ impl DemandLine {
             void: true,
             demand: 0,
             cost: 0,
-            clump: 1,
+            batch: 1,
             urgent: true,
             pressed: false,
             needs_share: false,
@@ -564,7 +572,7 @@ impl DemandLine {
     }
 }
 
-/// A check that found its cell empty asks the issuer's own bucket.
+/// A request to serve one check from the issuer's central bucket, because the cell was empty.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
     /// Its number, echoed by the answer.
@@ -573,7 +581,7 @@ pub struct Ask {
     pub account: AccountId,
     /// The units it needs.
     pub cost: Units,
-    /// For how long it has waited behind others at its edge, in ms: so much less it can wait at the
+    /// How long the check has been queued at its edge, in ms. It may wait that much less at the
     /// issuer.
     pub waited_ms: u64,
 }
@@ -622,42 +630,43 @@ pub struct ShareLines {
     pub answers: Vec<AskAnswer>,
 }
 
-/// What becomes of shares of former epochs.
+/// The issuer's decision about shares of earlier epochs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejoined {
-    /// Each account shown, and whether its share lives on under this epoch; else it ends with its
-    /// own contact.
+    /// Each declared account, and whether its share continues in this epoch. Otherwise the share
+    /// expires with its old contact.
     pub held: Vec<(AccountId, bool)>,
     /// The issuer knows everything the edge holds.
     pub complete: bool,
 }
 
-/// An edge's new share of an account, in the place of the one before.
+/// A share that replaces an edge's previous share of an account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareLine {
     /// The account.
     pub account: AccountId,
-    /// Its number: one that is not higher than the last changes nothing.
+    /// Its revision. An edge ignores a share whose revision is not higher than the last.
     pub rev: Rev,
     /// What the edge may use.
     pub share: Share,
-    /// Units that come along, paid for by the issuer's own bucket; 0 for permits.
+    /// The units that the share brings from the central bucket. It is 0 for permits.
     pub brings: Units,
-    /// The rate is used up: a check that finds this share empty is refused without asking.
+    /// True if the rate is saturated, so that a check that finds this share empty is refused
+    /// without asking.
     pub used_up: bool,
 }
 
 /// Answer to an [`Ask`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskAnswer {
-    /// The ask's.
+    /// The number of the ask.
     pub number: AskNo,
     /// `None`: the check may pass, once, until [`crate::model::share::ASK_TTL_MS`] after it asked.
     /// Otherwise, the number of milliseconds before it makes sense to ask again. That is a refusal,
     /// unless it is [`AskAnswer::ASK_AGAIN`].
     pub retry_ms: Option<u64>,
-    /// Whether the issuer had too little when the ask came: what is slow then is the rate, not the
-    /// way.
+    /// True if the central bucket had too few units when the ask arrived. A delay is then due to
+    /// the rate and not to the network.
     pub lacked: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What edges ask about seats, and what the ledger answers. [`crate::ledger::seats`] has the rules.
+//! What edges ask about seats, and what the ledger answers. [`crate::ledger::tables::seats`] has the rules.
 
 use crate::base::ids::Revision;
 use crate::model::account::{Environment, Name};

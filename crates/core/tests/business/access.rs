@@ -4,16 +4,16 @@ use tollgate_core::base::ids::Incarnation;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::catalog::{PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::admin::access::{
     REQUEST_RECORDS_MAX, REQUEST_TTL_MS, REQUESTS_MAX, REQUESTS_PER_PERSON_MAX,
 };
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item, items_hash, parts};
 use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::catalog::{PepperId, SecretMac};
 use tollgate_core::protocol::access::{
     AccessChange, AccessReply, AdminRole, NewToken, ResourceKind as Kind,
 };
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item, items_hash, parts};
 use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::credentials::KeyChange;
 use tollgate_core::protocol::credit::NewCredit;

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use tollgate_core::base::ids::{Boot, Incarnation, Nonce, Seq, SessionId};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::catalog::{PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
-use tollgate_core::model::account::{Environment, Name, Window};
-use tollgate_core::model::calendar::{Calendar, StatedCalendar, ZoneRule};
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::calendar::{Calendar, StatedCalendar};
+use tollgate_core::model::catalog::{PepperId, SecretMac};
+use tollgate_core::model::window::Window;
+use tollgate_core::model::zone::ZoneRule;
+use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::{
     Command, Entry, OpenSession, OpenSessionReply, Reply, Report, ReportReply, UsageLine,
 };

@@ -5,13 +5,13 @@ use tollgate_core::base::ids::Incarnation;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::catalog::{PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change};
-use tollgate_core::ledger::delivery::Progress;
-use tollgate_core::ledger::expiry::NOTICES_PER_TICK_MAX;
+use tollgate_core::ledger::tables::delivery::Progress;
+use tollgate_core::ledger::tables::expiry::NOTICES_PER_TICK_MAX;
 use tollgate_core::model::account::Name;
+use tollgate_core::model::catalog::{PepperId, SecretMac};
 use tollgate_core::model::key_details::SealedSecret;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change};
 use tollgate_core::protocol::command::{Command, Entry, Reply};
 use tollgate_core::protocol::delivery::{
     DeliveryReport, DestinationAction, DestinationChange, DestinationId, DestinationKind, Format,

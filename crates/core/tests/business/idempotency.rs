@@ -2,11 +2,13 @@
 
 use crate::access::{World, apply, assert_done, assert_says, name, new_key, pending};
 use serde_json::json;
-use tollgate_core::catalog::{CatalogKey, LicenseStatus};
-use tollgate_core::ledger::admin::{AdminReply, Change, REPLIES_MAX};
-use tollgate_core::ledger::credits::CREDIT_RETENTION_MS;
+use tollgate_core::catalog::idempotency::REPLIES_MAX;
+use tollgate_core::catalog::records::CatalogKey;
+use tollgate_core::ledger::accounts::credits::CREDIT_RETENTION_MS;
 use tollgate_core::ledger::records::RecordKey;
+use tollgate_core::model::catalog::LicenseStatus;
 use tollgate_core::protocol::access::{AdminRole, ResourceKind as Kind};
+use tollgate_core::protocol::admin::{AdminReply, Change};
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::credit::{Expiry, NewCredit};
 use tollgate_core::protocol::version::{CLUSTER_VERSION, CLUSTER_VERSION_3};

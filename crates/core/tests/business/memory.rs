@@ -7,12 +7,12 @@ use std::ops::{Range, RangeBounds};
 use tollgate_core::base::ids::Incarnation;
 use tollgate_core::base::table::Table;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::model::account::{Environment, Name, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::protocol::command::{Command, Entry, Reply};
 
 /// The most heap memory for a customer with a license and a key. `docs/operations/sizing.md` relies

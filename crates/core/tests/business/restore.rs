@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Nonce, Seq, SessionId};
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::sessions::SESSION_RETENTION_MS;
+use tollgate_core::ledger::tables::sessions::SESSION_RETENTION_MS;
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::command::{
     Command, Entry, OpenSession, OpenSessionReply, Reply, Report,

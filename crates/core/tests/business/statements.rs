@@ -7,9 +7,7 @@ use tollgate_core::base::ids::{Boot, Incarnation, Nonce, SessionId};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::catalog::{PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change};
 use tollgate_core::ledger::billing::archive::ArchiveEntry;
 use tollgate_core::ledger::billing::sealing::{SEALED_AT_ONCE_MAX, UsageRecord};
 use tollgate_core::ledger::billing::split::MeterUsage;
@@ -17,7 +15,9 @@ use tollgate_core::ledger::billing::statement::{CLOSED_PER_TICK_MAX, Line, State
 use tollgate_core::ledger::billing::stored::{BillingKey, BillingRecord};
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::catalog::{PepperId, SecretMac};
 use tollgate_core::protocol::access::{AccessChange, AccessReply, AdminRole, ResourceKind};
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change};
 use tollgate_core::protocol::billing::{BillingChange, Part};
 use tollgate_core::protocol::command::{
     Command, Entry, OpenSession, Reply, Report, SpentLine, UsageLine,
@@ -98,7 +98,7 @@ impl Book {
                 let mut hmac = [environment as u8; 32];
                 hmac[..2].copy_from_slice(&number.to_le_bytes());
                 let pepper = PepperId(1);
-                tollgate_core::ledger::admin::Item::Key {
+                tollgate_core::protocol::admin::Item::Key {
                     id: name(&format!("{id}-{environment}")),
                     license: name(id),
                     environment,
@@ -664,7 +664,7 @@ fn a_meter_that_only_a_plan_names_can_be_corrected() {
         .clone();
     (limits[0].name, limits[0].meter) = (name("tokens"), name("tokens"));
     let id = name("p");
-    let items = vec![tollgate_core::ledger::admin::Item::Plan { id, limits }];
+    let items = vec![tollgate_core::protocol::admin::Item::Plan { id, limits }];
     book.change(Change::Apply { items });
     book.change(Change::RaiseClusterVersion { to: 3 });
     let of = |meter| BillingChange::Correct {

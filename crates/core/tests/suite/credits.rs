@@ -8,16 +8,17 @@ use tollgate_core::base::ids::{
     Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce, SessionId, Slot, Units,
 };
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::catalog::{
+use tollgate_core::ledger::Ledger;
+use tollgate_core::ledger::accounts::credits::{CREDIT_RETENTION_MS, CREDITS_PER_CUSTOMER_MAX};
+use tollgate_core::ledger::tables::events::EventKind;
+use tollgate_core::model::account::{AccountId, Environment, Name, Per, WindowId};
+use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{
     Allowance, LicenseStatus, Limit, OnUnavailable, Overage, PepperId, Quota, SecretMac,
 };
-use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
-use tollgate_core::ledger::credits::{CREDIT_RETENTION_MS, CREDITS_PER_CUSTOMER_MAX};
-use tollgate_core::ledger::events::EventKind;
-use tollgate_core::model::account::{AccountId, Environment, Name, Per, Window, WindowId};
-use tollgate_core::model::calendar::StatedCalendar;
 use tollgate_core::model::terms::{LimitTerms, PlanTerms, UNCAPPED};
+use tollgate_core::model::window::Window;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::protocol::command::{
     Assign, Command, Entry, OpenNode, OpenSession, Position, PositionLine, Reply, Report, SpentLine,
 };
@@ -26,7 +27,7 @@ use tollgate_core::protocol::item::TaggedItem;
 use tollgate_core::protocol::message::{
     AnswerLine, Lease, LeaseLine, LeaseState, SlotLease, SlotOutcome,
 };
-use tollgate_core::quota::issuer::{Issuer, Output};
+use tollgate_core::quota::issuer::{Issuer, IssuerOutput};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The first hour of every test.
@@ -275,12 +276,12 @@ impl Book {
         let mut answer = issuer.handle_lease(Mono(1), &self.ledger, &lease).unwrap();
         while let Some(output) = issuer.poll() {
             match output {
-                Output::Propose(position) => {
+                IssuerOutput::Propose(position) => {
                     self.tell(Command::Position(position));
                     issuer.handle_applied(Mono(1), &self.ledger);
                 }
-                Output::Answer(news) => answer = news,
-                Output::Recall { .. } | Output::Tick => {}
+                IssuerOutput::Answer(news) => answer = news,
+                IssuerOutput::Recall { .. } | IssuerOutput::Tick => {}
             }
         }
         let SlotOutcome::Lines { lines, .. } = &answer.slots[0].outcome else {

@@ -9,13 +9,14 @@ use tollgate_core::base::ids::{
     Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce, Revision, Slot, Units,
 };
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, Overage, Quota};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
 use tollgate_core::model::account::{
-    AccountId, AccountParts, Environment, Name, Per, Subject, Window, WindowId,
+    AccountId, AccountParts, Environment, Name, Per, Subject, WindowId,
 };
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable, Overage, Quota};
+use tollgate_core::model::window::Window;
+use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::{
     Assign, Command, Entry, OpenNode, OpenSession, Position, PositionReply, Reply,
 };
@@ -23,8 +24,8 @@ use tollgate_core::protocol::message::{
     AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, Route, SlotAnswer,
     SlotLease, SlotOutcome,
 };
-use tollgate_core::quota::issuer::{Issuer, Output, ResolveLease};
-use tollgate_core::quota::lessee::{self, Cell as _, Lessee, Refusal};
+use tollgate_core::quota::issuer::{Issuer, IssuerOutput, ResolveLease};
+use tollgate_core::quota::lessee::{self, Lessee, LesseeCell as _, Refusal};
 
 const NODE: NodeId = NodeId(1);
 
@@ -124,11 +125,11 @@ impl Cluster {
     }
 
     /// Takes what the issuer wants done: positions and the rest.
-    fn outputs(&mut self) -> (Vec<Position>, Vec<Output>) {
+    fn outputs(&mut self) -> (Vec<Position>, Vec<IssuerOutput>) {
         let (mut positions, mut others) = (Vec::new(), Vec::new());
         while let Some(output) = self.issuer.poll() {
             match output {
-                Output::Propose(position) => positions.push(position),
+                IssuerOutput::Propose(position) => positions.push(position),
                 other => others.push(other),
             }
         }
@@ -143,7 +144,7 @@ impl Cluster {
     }
 
     /// Commits positions and hands the answers in until nothing is asked of the ledger any more.
-    fn run_until_quiet(&mut self, now: Mono) -> Vec<Output> {
+    fn run_until_quiet(&mut self, now: Mono) -> Vec<IssuerOutput> {
         let mut seen = Vec::new();
         loop {
             let (positions, others) = self.outputs();
@@ -254,7 +255,7 @@ fn units_recalled_for_a_check_do_not_go_back_to_who_handed_them_in() {
     cluster.lease(Mono(4), 0, line(1, 3, 3, 2));
     let news = cluster.run_until_quiet(Mono(4));
     let served = news.iter().any(|output| match output {
-        Output::Answer(answer) => answer.boot == cluster.edges[1],
+        IssuerOutput::Answer(answer) => answer.boot == cluster.edges[1],
         _ => false,
     });
     assert!(served, "{news:?}");
@@ -268,7 +269,7 @@ fn a_surrender_that_comes_after_its_recall_ended_stays_for_who_asks_next() {
     cluster.run_until_quiet(Mono(1));
     cluster.lease(Mono(2), 1, line(1, 1, 1, 0));
     let recalls = cluster.run_until_quiet(Mono(2));
-    let Some(Output::Recall { recall, .. }) = recalls.first() else {
+    let Some(IssuerOutput::Recall { recall, .. }) = recalls.first() else {
         panic!("{recalls:?}")
     };
     // The answer to the recall overtakes the unit.
@@ -318,7 +319,7 @@ fn an_edge_below_the_number_that_a_resolve_opened_is_told_to_draw_another() {
 #[derive(Clone, Default)]
 struct TestCell(Rc<[Number<Units>; 2]>, Rc<Number<Option<Refusal>>>);
 
-impl lessee::Cell for TestCell {
+impl lessee::LesseeCell for TestCell {
     fn deposit(&self, units: Units) {
         self.0[0].set(self.0[0].get() + units);
     }
@@ -376,7 +377,7 @@ fn granted(epoch: u64, lease_no: u64, units: Units, state: LeaseState) -> SlotAn
 /// The next `Lease` line it sends, if it sends one.
 fn sent(lessee: &mut Lessee<TestCell>, now: Mono) -> Option<LeaseLine> {
     match lessee.poll(now)? {
-        lessee::Output::Lease { lease, .. } => Some(lease.slots[0].lines[0].clone()),
+        lessee::LesseeOutput::Lease { lease, .. } => Some(lease.slots[0].lines[0].clone()),
         other => panic!("{other:?}"),
     }
 }
@@ -469,7 +470,7 @@ struct Overtaken {
     cell: TestCell,
     owner: (NodeId, Boot),
     /// What was granted to the first edge, not there yet.
-    grant: Vec<Output>,
+    grant: Vec<IssuerOutput>,
     recall: Recall,
 }
 
@@ -497,43 +498,43 @@ impl Overtaken {
     }
 
     /// The first edge's word on a recall reaches the issuer, after what it hands in.
-    fn answer_recall(&mut self, now: Mono, recall: &Recall) -> Vec<Output> {
+    fn answer_recall(&mut self, now: Mono, recall: &Recall) -> Vec<IssuerOutput> {
         self.holder.handle_recall(now, self.owner, recall);
         while let Some(output) = self.holder.poll(now) {
             match output {
-                lessee::Output::Lease { lease, .. } => {
+                lessee::LesseeOutput::Lease { lease, .. } => {
                     let Cluster { issuer, ledger, .. } = &mut self.cluster;
                     issuer.handle_lease(now, ledger, &lease).unwrap();
                 }
-                lessee::Output::Held { held, .. } => {
+                lessee::LesseeOutput::Held { held, .. } => {
                     let Cluster { issuer, ledger, .. } = &mut self.cluster;
                     issuer.handle_held(now, ledger, &held);
                 }
-                lessee::Output::Fenced => panic!("nobody is fenced"),
+                lessee::LesseeOutput::Fenced => panic!("nobody is fenced"),
             }
         }
         self.cluster.run_until_quiet(now)
     }
 
     /// Answers among `outputs` to the first edge arrive.
-    fn arrive(&mut self, now: Mono, outputs: Vec<Output>) {
+    fn arrive(&mut self, now: Mono, outputs: Vec<IssuerOutput>) {
         for output in outputs {
-            if let Output::Answer(answer) = output {
+            if let IssuerOutput::Answer(answer) = output {
                 self.holder.handle_answer(now, self.owner, &answer);
             }
         }
     }
 
-    fn time(&mut self, now: Mono) -> Vec<Output> {
+    fn time(&mut self, now: Mono) -> Vec<IssuerOutput> {
         let Cluster { issuer, ledger, .. } = &mut self.cluster;
         issuer.handle_timeout(now, ledger);
         self.cluster.run_until_quiet(now)
     }
 
     /// What the issuer told the second edge last.
-    fn told(&self, outputs: &[Output]) -> Option<(Units, LeaseState)> {
+    fn told(&self, outputs: &[IssuerOutput]) -> Option<(Units, LeaseState)> {
         let mut told = outputs.iter().filter_map(|output| match output {
-            Output::Answer(answer) if answer.boot == self.cluster.edges[1] => {
+            IssuerOutput::Answer(answer) if answer.boot == self.cluster.edges[1] => {
                 match &answer.slots[0].outcome {
                     SlotOutcome::Lines { lines, .. } => {
                         let line = lines.last()?;
@@ -548,9 +549,9 @@ impl Overtaken {
     }
 }
 
-fn recalls(outputs: Vec<Output>) -> Vec<Recall> {
+fn recalls(outputs: Vec<IssuerOutput>) -> Vec<Recall> {
     let recall = |output| match output {
-        Output::Recall { recall, .. } => Some(recall),
+        IssuerOutput::Recall { recall, .. } => Some(recall),
         _ => None,
     };
     outputs.into_iter().filter_map(recall).collect()
@@ -621,7 +622,7 @@ fn a_late_copy_of_a_refusal_does_not_answer_a_smaller_need() {
     lessee.handle_want(Mono(0), &account(), 10);
     let ten = sent(&mut lessee, Mono(0)).unwrap();
     cluster.lease(Mono(0), 0, ten);
-    let Some(Output::Answer(refused)) = cluster.run_until_quiet(Mono(1)).pop() else {
+    let Some(IssuerOutput::Answer(refused)) = cluster.run_until_quiet(Mono(1)).pop() else {
         panic!("five units are all there are")
     };
     lessee.handle_answer(Mono(2), owner, &refused);
@@ -650,7 +651,12 @@ fn spent_by_the_second() -> Cluster {
 }
 
 /// An edge with nothing to hand in answers the recall that went out.
-fn nothing_held(cluster: &mut Cluster, now: Mono, edge: usize, granted_seen: Units) -> Vec<Output> {
+fn nothing_held(
+    cluster: &mut Cluster,
+    now: Mono,
+    edge: usize,
+    granted_seen: Units,
+) -> Vec<IssuerOutput> {
     answer_held(cluster, now, edge, (0, granted_seen))
 }
 
@@ -660,7 +666,7 @@ fn answer_held(
     now: Mono,
     edge: usize,
     (held, granted_seen): (Units, Units),
-) -> Vec<Output> {
+) -> Vec<IssuerOutput> {
     let recall = recalls(cluster.run_until_quiet(now)).remove(0);
     let held = Held {
         boot: cluster.edges[edge],
@@ -742,7 +748,7 @@ fn of_two_that_wait_the_second_is_refused_when_the_first_has_been_asked() {
     let told: Vec<Boot> = told
         .iter()
         .map(|output| match output {
-            Output::Answer(answer) => answer.boot,
+            IssuerOutput::Answer(answer) => answer.boot,
             other => panic!("{other:?}"),
         })
         .collect();
@@ -901,7 +907,7 @@ fn a_refusal_that_a_recall_overtakes_is_not_about_what_was_handed_in() {
         lessee.handle_want(Mono(0), &account(), need);
         let asked = sent(&mut lessee, Mono(0)).unwrap();
         cluster.lease(Mono(0), 0, asked);
-        let Some(Output::Answer(answer)) = cluster.run_until_quiet(Mono(1)).pop() else {
+        let Some(IssuerOutput::Answer(answer)) = cluster.run_until_quiet(Mono(1)).pop() else {
             panic!("{need} units: no answer")
         };
         if need == 6 {
@@ -933,7 +939,7 @@ fn a_surrender_that_was_lost_before_its_opening_was_replaced_is_not_held_for_eve
     let asked = sent(&mut lessee, Mono(0)).unwrap();
     let number = asked.lease_no.0;
     cluster.lease(Mono(0), 0, asked);
-    let Some(Output::Answer(answer)) = cluster.run_until_quiet(Mono(1)).pop() else {
+    let Some(IssuerOutput::Answer(answer)) = cluster.run_until_quiet(Mono(1)).pop() else {
         panic!("no grant")
     };
     lessee.handle_answer(Mono(1), owner, &answer);
@@ -950,8 +956,10 @@ fn a_surrender_that_was_lost_before_its_opening_was_replaced_is_not_held_for_eve
         let (mut units, mut line) = (None, None);
         while let Some(output) = lessee.poll(Mono(2)) {
             match output {
-                lessee::Output::Held { held, .. } => units = Some(held.held),
-                lessee::Output::Lease { lease, .. } => line = Some(lease.slots[0].lines[0].clone()),
+                lessee::LesseeOutput::Held { held, .. } => units = Some(held.held),
+                lessee::LesseeOutput::Lease { lease, .. } => {
+                    line = Some(lease.slots[0].lines[0].clone())
+                }
                 other => panic!("{other:?}"),
             }
         }

@@ -10,25 +10,25 @@ use tollgate_core::base::ids::{
     Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId, Slot, Units,
 };
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{Allowance, LicenseStatus, Limit, OnUnavailable, PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Census, Change, Item};
-use tollgate_core::ledger::records::{
-    CLUSTER_VERSION, Record, RecordKey, RestoreError, USAGE_KEYS_PER_HOUR_MAX,
-};
-use tollgate_core::ledger::sessions::{
-    SESSION_RETENTION_MS, SESSIONS_PER_IDENTITY_MAX, SUSPENSE_NAMES_MAX, SUSPENSE_ROWS_MAX,
-};
-use tollgate_core::ledger::usage::{
-    USAGE_FOLDED_PER_TICK_MAX, USAGE_HOURLY_HOURS, USAGE_RETENTION_HOURS,
+use tollgate_core::ledger::accounts::suspense::{SUSPENSE_NAMES_MAX, SUSPENSE_ROWS_MAX};
+use tollgate_core::ledger::accounts::usage::{
+    USAGE_FOLDED_PER_TICK_MAX, USAGE_HOURLY_HOURS, USAGE_KEYS_PER_HOUR_MAX, USAGE_RETENTION_HOURS,
     USAGE_RETIRED_PER_TICK_MAX,
 };
+use tollgate_core::ledger::records::{Record, RecordKey, RestoreError};
+use tollgate_core::ledger::tables::sessions::{SESSION_RETENTION_MS, SESSIONS_PER_IDENTITY_MAX};
 use tollgate_core::model::account::{AccountId, Environment, Name, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{
+    Allowance, LicenseStatus, Limit, OnUnavailable, PepperId, SecretMac,
+};
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Census, Change, Item};
 use tollgate_core::protocol::command::{
     Assign, Attendance, CloseSession, Command, Entry, NamePepperReply, OpenNode, OpenSession,
     OpenSessionReply, Position, PositionLine, Reply, Report, ReportReply, SpentLine, UsageLine,
 };
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 
 const HOUR_MS: u64 = 3_600_000;
 

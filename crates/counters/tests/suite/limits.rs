@@ -7,9 +7,9 @@
 use std::cell::Cell;
 use std::sync::Arc;
 use tollgate_counters::{
-    CellBlock, CellRef, Contacts, LimitBlock, LimitShort, MAX_PERMITS, PermitCell, PermitReading,
-    PermitRef, PermitShort, Place, RATES_MAX, RATES_PER_BLOCK, RateRef, RateShort, Refused, Share,
-    Take, TakePermits, TakeRate, UsageRef, take_limits,
+    CellBlock, CellRef, CellShare, Contacts, LimitBlock, LimitShort, MAX_PERMITS, PermitCell,
+    PermitReading, PermitRef, PermitShort, Place, RATES_MAX, RATES_PER_BLOCK, RateRef, RateShort,
+    RefusingCell, Take, TakePermits, TakeRate, UsageRef, take_limits,
 };
 
 fn contact() -> Place {
@@ -83,7 +83,7 @@ impl Limits {
         block.quota().deposit(quota).unwrap();
         block.permit().grant(contact(), permits);
         for (rate, cap) in block.rates().into_iter().zip(rates) {
-            let share = Share {
+            let share = CellShare {
                 refill: 3600,
                 cap,
                 contact: contact(),
@@ -154,7 +154,7 @@ fn takes_from_every_kind_or_from_none() {
     let before = limits.state();
     assert_eq!(
         limits.take(7),
-        Err(LimitShort::Quota(Refused { index: 0, free: 6 }))
+        Err(LimitShort::Quota(RefusingCell { index: 0, free: 6 }))
     );
     assert_eq!(limits.take(6), rate(0, wait));
     assert_eq!(limits.take(5), rate(1, wait));

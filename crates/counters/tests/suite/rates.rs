@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use proptest::prelude::*;
-use tollgate_counters::{Contacts, InHand, MAX_TTL_NS, Place, RateCell, RateShort, Share};
+use tollgate_counters::{CellShare, Contacts, InHand, MAX_TTL_NS, Place, RateCell, RateShort};
 
 const HOUR_NS: u64 = 3_600_000_000_000;
 /// One unit, in sixteenths of what a refill of one unit an hour brings in a nanosecond.
@@ -15,8 +15,8 @@ fn contact() -> Place {
     Place::new(3).unwrap()
 }
 
-fn share(refill: u64, cap: u64) -> Share {
-    Share {
+fn share(refill: u64, cap: u64) -> CellShare {
+    CellShare {
         refill,
         cap,
         contact: contact(),
@@ -31,7 +31,7 @@ struct Rate {
 }
 
 impl Rate {
-    fn new(share: &Share) -> Self {
+    fn new(share: &CellShare) -> Self {
         let mut rate = Self {
             cell: RateCell::new(),
             contacts: Contacts::new(),
@@ -48,7 +48,7 @@ impl Rate {
     }
 
     /// Another share, whose growth was paid for.
-    fn replace(&self, share: &Share) {
+    fn replace(&self, share: &CellShare) {
         let brings = share.cap.saturating_sub(self.cell.read(self.now_ns).cap);
         self.cell
             .replace(&self.contacts, || self.now_ns, share, brings);
@@ -199,7 +199,7 @@ fn a_bucket_left_alone_for_weeks_is_full() {
 /// The exact bucket, and how far the cell may lag behind it.
 #[derive(Debug)]
 struct Exact {
-    share: Share,
+    share: CellShare,
     level: i128,
     behind: i128,
 }
@@ -228,7 +228,7 @@ impl Exact {
         }
     }
 
-    fn replace(&mut self, share: Share) {
+    fn replace(&mut self, share: CellShare) {
         let growth = share.cap.saturating_sub(self.share.cap);
         let level = self.level + i128::from(growth) * UNIT;
         self.level = level.min(i128::from(share.cap) * UNIT);
@@ -244,10 +244,10 @@ enum Step {
     /// Time passes: so many quarters of what one unit takes to refill, and some nanoseconds.
     Pass(u64, u64),
     Take(u64),
-    Replace(Share),
+    Replace(CellShare),
 }
 
-fn any_share() -> impl Strategy<Value = Share> {
+fn any_share() -> impl Strategy<Value = CellShare> {
     let refill = prop_oneof![
         Just(0),
         1..100_u64,
@@ -277,7 +277,7 @@ fn step() -> impl Strategy<Value = Step> {
 type Admitted = (u64, u64);
 
 /// Over any time, no more than the bucket and what refilled.
-fn assert_bounded(share: &Share, admitted: &[Admitted]) {
+fn assert_bounded(share: &CellShare, admitted: &[Admitted]) {
     for &(from, _) in admitted {
         for &(to, _) in admitted.iter().filter(|(to, _)| *to >= from) {
             let within = admitted.iter().filter(|(at, _)| (from..=to).contains(at));
@@ -328,7 +328,7 @@ fn small_costs_do_not_use_up_a_high_rate() {
 }
 
 /// Shares up to the highest rate and the largest burst, which fill within ten minutes.
-fn high_share() -> impl Strategy<Value = Share> {
+fn high_share() -> impl Strategy<Value = CellShare> {
     let refill = prop_oneof![
         3_000_000_000..9_000_000_000_u64,
         3_600_000_000..360_000_000_000_000_u64,

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use tollgate_counters::{
-    CellBlock, CellRef, MAX_HELD, Overfull, QUOTAS_PER_BLOCK, QuotaCell, Reading, Refused, Short,
-    Take, USAGES_PER_BLOCK, UsageCell, UsageRef, look_all, take_all,
+    CellBlock, CellRef, MAX_HELD, Overfull, QUOTAS_PER_BLOCK, QuotaCell, QuotaReading,
+    RefusingCell, Short, Take, USAGES_PER_BLOCK, UsageCell, UsageRef, look_all, take_all,
 };
 
 fn cell_with(units: u64) -> QuotaCell {
@@ -26,14 +26,14 @@ fn takes_what_is_free_and_no_more() {
     assert_eq!(cell.try_take(3), Ok(()));
     assert_eq!(
         cell.read(),
-        Reading { used: 0, free: 2 },
+        QuotaReading { used: 0, free: 2 },
         "in hand, in neither number"
     );
     cell.commit(2);
     cell.put_back(1);
     assert_eq!(
         cell.read(),
-        Reading { used: 2, free: 3 },
+        QuotaReading { used: 2, free: 3 },
         "a reservation settled in part"
     );
 }
@@ -52,7 +52,7 @@ fn a_cost_of_zero_takes_nothing_even_from_an_empty_cell() {
         ),
         Ok(())
     );
-    assert_eq!(cell.read(), Reading { used: 0, free: 0 });
+    assert_eq!(cell.read(), QuotaReading { used: 0, free: 0 });
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn refuses_a_deposit_beyond_what_it_can_hold_and_says_why() {
 fn names_the_first_cell_that_refuses_and_changes_none() {
     let cells = [cell_with(9), cell_with(1), cell_with(0)];
     let takes = cells.iter().map(|cell| Take { cell, cost: 2 });
-    assert_eq!(take_all(takes), Err(Refused { index: 1, free: 1 }));
+    assert_eq!(take_all(takes), Err(RefusingCell { index: 1, free: 1 }));
     assert_eq!(cells.each_ref().map(QuotaCell::free), [9, 1, 0]);
     assert_eq!(cells.each_ref().map(QuotaCell::used), [0, 0, 0]);
 }
@@ -115,7 +115,7 @@ fn rolls_back_when_the_same_cell_twice_is_too_much() {
     });
     assert_eq!(
         take_all(takes.into_iter()),
-        Err(Refused { index: 2, free: 1 })
+        Err(RefusingCell { index: 2, free: 1 })
     );
     assert_eq!(
         cells.each_ref().map(QuotaCell::read),
@@ -129,8 +129,8 @@ fn rolls_back_when_the_same_cell_twice_is_too_much() {
     );
 }
 
-fn reading((free, used): (u64, u64)) -> Reading {
-    Reading { used, free }
+fn reading((free, used): (u64, u64)) -> QuotaReading {
+    QuotaReading { used, free }
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn shares_of_a_cell_are_one_cell_in_one_order() {
         .into_iter(),
     )
     .unwrap();
-    assert_eq!(one_key.read(), Reading { used: 1, free: 3 });
+    assert_eq!(one_key.read(), QuotaReading { used: 1, free: 3 });
     assert_eq!(one_key, other_key);
     assert_ne!(quota(&own, 0), quota(&own, 1));
 
@@ -164,7 +164,7 @@ fn a_look_takes_nothing() {
     let cells = [cell_with(3), cell_with(1)];
     let takes = |cost| cells.iter().map(move |cell| Take { cell, cost });
     assert_eq!(look_all(takes(1)), Ok(()));
-    assert_eq!(look_all(takes(2)), Err(Refused { index: 1, free: 1 }));
+    assert_eq!(look_all(takes(2)), Err(RefusingCell { index: 1, free: 1 }));
     assert_eq!(cells.each_ref().map(QuotaCell::free), [3, 1]);
 }
 
@@ -303,7 +303,7 @@ proptest! {
             apply(&cells, &mut naive, step);
             for (index, (cell, naive)) in cells.iter().zip(&naive).enumerate() {
                 let Naive { free, used, hand, withdrawn, deposited } = *naive;
-                prop_assert_eq!(cell.read(), Reading { used, free }, "after {:?}", step);
+                prop_assert_eq!(cell.read(), QuotaReading { used, free }, "after {:?}", step);
                 prop_assert_eq!(deposited, free + used + hand + withdrawn);
                 prop_assert!(used >= before[index], "used never falls");
             }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 use tollgate_core::base::ids::{Revision, Units};
-use tollgate_core::catalog::Overage;
 use tollgate_core::model::account::Name;
+use tollgate_core::model::catalog::Overage;
 use tollgate_core::model::terms::PLAN_LIMITS_MAX;
 
 macro_rules! words {

@@ -4,7 +4,7 @@ use super::Identity;
 use std::fmt;
 use std::net::IpAddr;
 use tollgate_core::base::ids::Units;
-use tollgate_core::catalog::model::QUOTA_MAX;
+use tollgate_core::model::catalog::QUOTA_MAX;
 use tollgate_core::model::tariff::Needs;
 
 /// The units that a check counts on the meter `requests`, from 1 to [`QUOTA_MAX`].

@@ -350,16 +350,16 @@ mod tests {
     use crate::principal::Parts;
     use crate::principal::testing::{OWN, info, principal};
     use tollgate_core::base::ids::Units;
-    use tollgate_core::catalog::{Allowance, OnUnavailable, Pace};
-    use tollgate_core::model::account::{Window, WindowId};
+    use tollgate_core::model::account::WindowId;
     use tollgate_core::model::calendar::Calendar;
+    use tollgate_core::model::catalog::{Allowance, OnUnavailable, Pace};
+    use tollgate_core::model::principal::{Principal as PrincipalInfo, PrincipalLimit};
     use tollgate_core::model::rate::Rate;
     use tollgate_core::model::share::Share;
-    use tollgate_core::protocol::message::{
-        LeaseState, Principal as PrincipalInfo, PrincipalLimit,
-    };
-    use tollgate_core::quota::lessee::{Cell as _, Refusal};
-    use tollgate_core::shares::sharer::{Cell as _, Deadline as _, Refused};
+    use tollgate_core::model::window::Window;
+    use tollgate_core::protocol::message::LeaseState;
+    use tollgate_core::quota::lessee::{LesseeCell as _, Refusal};
+    use tollgate_core::shares::sharer::{Deadline as _, Refused, SharerCell as _};
 
     impl PrincipalCache {
         /// The first attempt at a check.

@@ -466,7 +466,7 @@ mod tests {
     use super::*;
     use crate::principal::testing::{OWN, info, priced, principal};
     use crate::principal::{Parts, Policy, Priced, Principal};
-    use tollgate_core::quota::lessee::Cell;
+    use tollgate_core::quota::lessee::LesseeCell;
 
     fn hold(principal: &Arc<Principal>, units: Units) -> Reserved {
         let full = priced(principal, units);

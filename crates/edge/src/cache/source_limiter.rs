@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tollgate_core::base::recent::RecentMap;
 use tollgate_core::base::time::Mono;
-use tollgate_core::model::subject::network;
+use tollgate_core::model::account::network;
 
 /// The limiter remembers at least this many sources, and at most twice as many. A source that it has
 /// forgotten has a full budget, so no number of guessers can lock out another address.

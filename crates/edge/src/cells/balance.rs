@@ -10,7 +10,7 @@
 
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::Pace;
+use tollgate_core::model::catalog::Pace;
 use tollgate_core::model::share::most_by_another;
 
 /// A credit counts in this many parts of a unit, so that one unit an hour is one part a millisecond.

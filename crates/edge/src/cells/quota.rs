@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::protocol::message::LeaseState;
-use tollgate_core::quota::lessee::{Cell, Refusal};
+use tollgate_core::quota::lessee::{LesseeCell, Refusal};
 use tollgate_counters::{CellRef, QuotaCell};
 
 /// No refusal is cached.
@@ -252,7 +252,7 @@ impl EdgeCell {
     }
 }
 
-impl Cell for EdgeCell {
+impl LesseeCell for EdgeCell {
     fn deposit(&self, units: Units) {
         if let Err(overfull) = self.quota().deposit(units) {
             // Nothing is issued twice, because the units stay outstanding in the ledger.

@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::Pace;
+use tollgate_core::model::catalog::Pace;
 use tollgate_core::model::share::{CONTACT_TTL_MS, Share};
-use tollgate_core::shares::sharer::{Cell, Deadline, Refused};
+use tollgate_core::shares::sharer::{Deadline, Refused, SharerCell};
 use tollgate_counters::{Contacts, PLACES, PermitRef, Place, RateRef, RateShort};
 
 /// How often checks that do not wait tell the driver that an account lacks units, in ms. All
@@ -393,7 +393,7 @@ pub(crate) fn wait_ms(short: RateShort) -> Option<u64> {
     }
 }
 
-impl Cell for ShareCell {
+impl SharerCell for ShareCell {
     type Deadline = End;
 
     fn replace(&self, _: Mono, share: Share, brings: Units, end: &End) -> Units {
@@ -404,7 +404,7 @@ impl Cell for ShareCell {
         };
         match &self.units {
             Shared::Rate(cell) => {
-                let local = tollgate_counters::Share {
+                let local = tollgate_counters::CellShare {
                     refill: share.refill.units_per_hour(),
                     cap: share.cap,
                     contact,

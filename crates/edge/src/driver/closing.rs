@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tollgate_core::base::ids::NodeId;
 use tollgate_core::protocol::command::ReportReply;
 use tollgate_core::protocol::message::SessionAnswer;
-use tollgate_core::quota::lessee::Cell;
+use tollgate_core::quota::lessee::LesseeCell;
 
 /// An unanswered request to close the session is sent to another node after this time.
 const CLOSE_AGAIN_MS: u64 = 500;

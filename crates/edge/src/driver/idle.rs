@@ -14,8 +14,8 @@ use std::sync::Arc;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::{AccountId, AccountParts, Name, Subject};
 use tollgate_core::model::calendar::Calendar;
+use tollgate_core::model::principal::{Principal as PrincipalInfo, PrincipalLimit};
 use tollgate_core::model::terms::CallerTerms;
-use tollgate_core::protocol::message::{Principal as PrincipalInfo, PrincipalLimit};
 
 /// The most idle callers. They are kept in two generations, and the old one is dropped when the
 /// young one is full.
@@ -301,8 +301,9 @@ mod tests {
     use crate::api::CheckRequest;
     use crate::driver::testing::{driver, presented};
     use crate::principal::testing::info;
-    use tollgate_core::model::account::{Window, WindowId};
-    use tollgate_core::quota::lessee::Cell;
+    use tollgate_core::model::account::WindowId;
+    use tollgate_core::model::window::Window;
+    use tollgate_core::quota::lessee::LesseeCell;
 
     const DAY_MS: u64 = 86_400_000;
     const TODAY: LedgerTime = LedgerTime(20_000 * DAY_MS);

@@ -87,7 +87,7 @@ use tollgate_core::protocol::command::ManyNetworks;
 use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_core::protocol::seats::SeatIntent;
 use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
-use tollgate_core::quota::lessee::{Cell, Lessee, Output};
+use tollgate_core::quota::lessee::{Lessee, LesseeCell, LesseeOutput};
 use wait::{Waiters, reply};
 
 /// The capacity of the queue of requests from checks. Further requests are dropped.
@@ -562,9 +562,9 @@ impl Driver {
         self.reports.writer.start();
     }
 
-    fn handle_output(&mut self, output: Output) {
+    fn handle_output(&mut self, output: LesseeOutput) {
         match output {
-            Output::Lease { to, lease } => {
+            LesseeOutput::Lease { to, lease } => {
                 // If this is not sent, the lessee repeats it.
                 if self
                     .nodes
@@ -573,12 +573,12 @@ impl Driver {
                     self.traffic.leases += 1;
                 }
             }
-            Output::Held { to, held } => {
+            LesseeOutput::Held { to, held } => {
                 if self.nodes.send(to, Stream::Lease, EdgeMessage::Held(held)) {
                     self.traffic.recalls += 1;
                 }
             }
-            Output::Fenced => self.handle_fenced(),
+            LesseeOutput::Fenced => self.handle_fenced(),
         }
     }
 

@@ -10,8 +10,8 @@ use super::{Driver, Mono};
 use crate::cache::touched::{Group, Marks};
 use crate::principal::Caller;
 use std::collections::BTreeSet;
-use tollgate_core::catalog::Allowance;
 use tollgate_core::model::account::AccountId;
+use tollgate_core::model::catalog::Allowance;
 
 /// Passes continue for this long after the last change, because some of its effects are reported only
 /// once a second.
@@ -196,7 +196,7 @@ mod tests {
     use crate::api::CheckRequest;
     use crate::principal::testing::info;
     use tollgate_core::base::ids::{Boot, SessionId};
-    use tollgate_core::quota::lessee::Cell;
+    use tollgate_core::quota::lessee::LesseeCell;
     use tollgate_core::quota::reporter::{JournalRecord, Reporter};
 
     const CALLERS: usize = 4000;

@@ -18,7 +18,7 @@ use tollgate_core::model::account::AccountId;
 use tollgate_core::model::share::DIVIDE_MS;
 use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_core::quota::lessee::Lessee;
-use tollgate_core::shares::sharer::{AskEnd, Output, Refused, Sharer, Want};
+use tollgate_core::shares::sharer::{AskEnd, Refused, Sharer, SharerOutput, Want};
 
 /// An unused permit at another edge arrives within this time, because an edge keeps a scarce permit
 /// for a turn of one second. After this time, checks are refused without waiting. They are refused
@@ -297,12 +297,12 @@ impl Driver {
         while let Some(output) = self.rates.sharer.poll(now) {
             match output {
                 // If this is not sent, the sharer repeats it.
-                Output::Demand { to, demand } => {
+                SharerOutput::Demand { to, demand } => {
                     self.nodes
                         .send(to, Stream::Lease, EdgeMessage::Demand(demand));
                 }
-                Output::Asked { ask, end } => self.rates.end_ask(now, ask, end),
-                Output::Fenced => self.handle_fenced(),
+                SharerOutput::Asked { ask, end } => self.rates.end_ask(now, ask, end),
+                SharerOutput::Fenced => self.handle_fenced(),
             }
         }
     }

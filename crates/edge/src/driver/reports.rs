@@ -21,8 +21,8 @@ use tollgate_core::protocol::command::ReportReply;
 use tollgate_core::protocol::message::{EdgeMessage, SessionAnswer};
 use tollgate_core::protocol::report_date::ReportDate;
 use tollgate_core::protocol::version::{CLUSTER_VERSION_3, EDGE_PROTOCOL_3};
-use tollgate_core::quota::lessee::{Cell, Fate};
-use tollgate_core::quota::reporter::{Event, JournalRecord, Reporter};
+use tollgate_core::quota::lessee::{Fate, LesseeCell};
+use tollgate_core::quota::reporter::{JournalRecord, Reporter, ReporterEvent};
 
 /// The pause before reports go to another node after one could not serve them.
 const ELSEWHERE_MS: u64 = 100;
@@ -354,14 +354,14 @@ impl Driver {
         }
         match event {
             None => {}
-            Some(Event::Fenced) => self.handle_fenced(),
-            Some(Event::SessionLost) => {
+            Some(ReporterEvent::Fenced) => self.handle_fenced(),
+            Some(ReporterEvent::SessionLost) => {
                 self.handle_session_lost("the ledger does not know the session");
             }
-            Some(Event::LedgerAhead) => {
+            Some(ReporterEvent::LedgerAhead) => {
                 self.handle_session_lost("the ledger knows reports that this edge does not");
             }
-            Some(Event::Mismatch) => {
+            Some(ReporterEvent::Mismatch) => {
                 self.handle_session_lost(
                     "the ledger has a different report under one of this edge's numbers",
                 );

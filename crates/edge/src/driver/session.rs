@@ -10,7 +10,7 @@ use super::{Driver, Mono, Stream};
 use crate::api::status::SessionState;
 use crate::driver::journal::{JournalEntry, Kept, entries_of};
 use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Nonce, Seq, SessionId};
-use tollgate_core::ledger::sessions::SESSION_RETENTION_MS;
+use tollgate_core::ledger::tables::sessions::SESSION_RETENTION_MS;
 use tollgate_core::protocol::command::OpenSessionReply;
 use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_core::quota::reporter::Reporter;

@@ -140,11 +140,12 @@ mod tests {
     use crate::driver::testing::driver;
     use crate::principal::testing::info;
     use tollgate_core::base::ids::{Boot, Epoch, NodeId, SessionId, Slot};
-    use tollgate_core::catalog::OnUnavailable;
     use tollgate_core::model::account::AccountId;
+    use tollgate_core::model::catalog::OnUnavailable;
+    use tollgate_core::model::principal::Principal as PrincipalInfo;
     use tollgate_core::protocol::command::ReportReply;
-    use tollgate_core::protocol::message::{Principal as PrincipalInfo, Route, SessionAnswer};
-    use tollgate_core::quota::lessee::Cell;
+    use tollgate_core::protocol::message::{Route, SessionAnswer};
+    use tollgate_core::quota::lessee::LesseeCell;
     use tollgate_core::quota::reporter::Reporter;
 
     const SHARED: &str = "live/acme/-/customer/total/open";

@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tollgate_core::base::ids::Nonce;
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::account::{AccountId, Name};
-use tollgate_core::protocol::message::Principal as PrincipalInfo;
+use tollgate_core::model::principal::Principal as PrincipalInfo;
 
 /// A driver whose cache was confirmed at `now`.
 pub(crate) fn driver(now: Mono, max_stale_ms: u64) -> Driver {

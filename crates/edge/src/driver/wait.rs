@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tollgate_core::base::ids::{AskNo, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
-use tollgate_core::quota::lessee::Cell;
+use tollgate_core::quota::lessee::LesseeCell;
 
 /// The most checks that may wait at once.
 pub(super) const WAITERS_MAX: usize = 16_384;

@@ -15,7 +15,7 @@ use crate::principal::{Caller, Parts, Principal};
 
 use std::sync::Arc;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::ledger::windows::EARLY_MS;
+use tollgate_core::ledger::accounts::windows::EARLY_MS;
 use tollgate_core::model::terms::Ending;
 
 /// A caller's next windows, which have not begun yet.
@@ -212,12 +212,13 @@ mod tests {
     use crate::principal::testing::{OWN, info};
     use tollgate_core::base::ids::{Boot, SessionId, Slot};
     use tollgate_core::base::time::Received;
-    use tollgate_core::model::account::{Environment, Window, WindowId};
+    use tollgate_core::model::account::{Environment, WindowId};
     use tollgate_core::model::calendar::Calendar;
     use tollgate_core::model::credential::{RANDOM_BYTES, compose};
+    use tollgate_core::model::principal::Principal as PrincipalInfo;
+    use tollgate_core::model::window::Window;
     use tollgate_core::protocol::command::UsageLine;
-    use tollgate_core::protocol::message::Principal as PrincipalInfo;
-    use tollgate_core::quota::lessee::Cell as _;
+    use tollgate_core::quota::lessee::LesseeCell as _;
     use tollgate_core::quota::reporter::Reporter;
 
     const DAY_MS: u64 = 86_400_000;

@@ -3,7 +3,7 @@
 use super::Decision;
 use crate::api::{LimitDetails, LimitKind, LimitState, Reason};
 use std::fmt::Display;
-use tollgate_core::catalog::Overage;
+use tollgate_core::model::catalog::Overage;
 use tollgate_core::model::routes::{ChargeOn, Route};
 use tollgate_core::model::tariff::Denied;
 

@@ -18,18 +18,19 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tollgate_core::base::ids::{Boot, Incarnation, Revision, SessionId, Slot, Units};
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::{Allowance, OnUnavailable, Pace};
 use tollgate_core::model::account::{
     AccountId, AccountParts, Environment, Name, NameError, Subject, WindowId,
 };
+use tollgate_core::model::catalog::{Allowance, OnUnavailable, Pace};
 use tollgate_core::model::credential::{Composed, RANDOM_BYTES, compose, parse};
+use tollgate_core::model::principal::{Principal as PrincipalInfo, PrincipalLimit};
 use tollgate_core::model::rate::Rate;
 use tollgate_core::model::routes::Router;
 use tollgate_core::model::share::Share;
 use tollgate_core::model::terms::{CallerTerms, REQUESTS};
-use tollgate_core::protocol::message::{LeaseState, Principal as PrincipalInfo, PrincipalLimit};
-use tollgate_core::quota::lessee::{Cell, Refusal};
-use tollgate_core::shares::sharer::{Cell as _, Deadline, Refused};
+use tollgate_core::protocol::message::LeaseState;
+use tollgate_core::quota::lessee::{LesseeCell, Refusal};
+use tollgate_core::shares::sharer::{Deadline, Refused, SharerCell as _};
 
 /// An edge without a cluster, for testing applications.
 ///

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tollgate_core::base::ids::Units;
-use tollgate_core::catalog::Allowance;
+use tollgate_core::model::catalog::Allowance;
 use tollgate_core::model::share::DIVIDE_MS;
 use tollgate_core::shares::sharer::Refused;
 

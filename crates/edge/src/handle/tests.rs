@@ -13,11 +13,11 @@ use crate::principal::testing::{OWN, info, limited};
 use std::net::IpAddr;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::{Allowance, OnUnavailable};
 use tollgate_core::model::account::Environment;
+use tollgate_core::model::catalog::{Allowance, OnUnavailable};
 use tollgate_core::model::credential::{RANDOM_BYTES, compose};
 use tollgate_core::model::identity::AcceptedCredentials;
-use tollgate_core::shares::sharer::Cell as _;
+use tollgate_core::shares::sharer::SharerCell as _;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 

@@ -6,8 +6,8 @@ use tollgate_core::base::ids::{Slot, Units};
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::{AccountId, Environment, Name};
 use tollgate_core::model::calendar::Calendar;
+use tollgate_core::model::principal::{Principal as PrincipalInfo, PrincipalLimit};
 use tollgate_core::model::subject::Named;
-use tollgate_core::protocol::message::{Principal as PrincipalInfo, PrincipalLimit};
 
 /// Accounts, each with the units that a check needs from it.
 pub(crate) type Wants = Vec<(AccountId, Units)>;

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::{Allowance, Pace};
+use tollgate_core::model::catalog::{Allowance, Pace};
 use tollgate_counters::{
     CellRef, LimitShort, PermitRef, RATES_MAX, RateRef, Take, TakePermits, TakeRate, UsageRef,
     hold_limits, take_all, take_limits,
@@ -436,8 +436,8 @@ mod tests {
     use tollgate_core::model::account::AccountId;
     use tollgate_core::model::rate::Rate;
     use tollgate_core::model::share::Share;
-    use tollgate_core::quota::lessee::Cell;
-    use tollgate_core::shares::sharer::{Cell as _, Deadline};
+    use tollgate_core::quota::lessee::LesseeCell;
+    use tollgate_core::shares::sharer::{Deadline, SharerCell as _};
 
     const DAILY: &str = "live/acme/-/customer/daily/open";
 

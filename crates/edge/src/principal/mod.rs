@@ -25,7 +25,7 @@ use limit_set::LimitSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::Allowance;
+use tollgate_core::model::catalog::Allowance;
 
 /// An active caller with the cells of its current windows.
 pub(crate) struct Principal {

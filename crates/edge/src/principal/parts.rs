@@ -9,8 +9,8 @@ use crate::cells::quota::EdgeCell;
 use crate::cells::share::{ShareCell, Shared, SlotContacts};
 use std::sync::Arc;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::Allowance;
 use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::catalog::Allowance;
 use tollgate_counters::{CellBlock, CellRef, LimitBlock, RateRef, UsageRef};
 
 /// Finds the cells of accounts that are already open.

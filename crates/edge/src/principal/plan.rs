@@ -9,11 +9,11 @@ use crate::cells::quota::EdgeCell;
 use std::collections::HashSet;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
-use tollgate_core::catalog::{Allowance, OnUnavailable};
 use tollgate_core::model::account::Name;
+use tollgate_core::model::catalog::{Allowance, OnUnavailable};
+use tollgate_core::model::principal::{Principal as PrincipalInfo, PrincipalLimit};
 use tollgate_core::model::tariff::{LimitMask, Tariff};
 use tollgate_core::model::terms::{CallerTerms, LimitTerms, PLAN_LIMITS_MAX, Seats};
-use tollgate_core::protocol::message::{Principal as PrincipalInfo, PrincipalLimit};
 
 /// The part of a limit that is the same for every caller.
 #[derive(Debug, PartialEq, Eq, Hash)]

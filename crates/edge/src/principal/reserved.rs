@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::model::QUOTA_MAX;
 use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::catalog::QUOTA_MAX;
 use tollgate_core::model::routes::{Measure, Route};
 use tollgate_core::model::tariff::Denied;
 

@@ -8,10 +8,10 @@
 
 use crate::api::Request;
 use crate::principal::credential::{Hash, HashKeys};
-use tollgate_core::model::account::{Name, Per};
-use tollgate_core::model::subject::{Named, network};
+use tollgate_core::model::account::{Name, Per, network};
+use tollgate_core::model::principal::Principal as PrincipalInfo;
+use tollgate_core::model::subject::Named;
 use tollgate_core::model::terms::CallerTerms;
-use tollgate_core::protocol::message::Principal as PrincipalInfo;
 
 /// The most subjects in the cache. Beyond that, the least recently used one is evicted. This bound
 /// is separate from the one on credentials, so subjects never evict a credential.

@@ -3,11 +3,11 @@
 use super::{Charge, Parts, Plans, Principal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tollgate_core::catalog::{Allowance, OnUnavailable, Pace};
 use tollgate_core::model::account::{AccountId, Environment, Name};
+use tollgate_core::model::catalog::{Allowance, OnUnavailable, Pace};
+use tollgate_core::model::principal::{Principal as PrincipalInfo, PrincipalLimit};
 use tollgate_core::model::rate::Rate;
 use tollgate_core::model::tariff::{Needs, Stage};
-use tollgate_core::protocol::message::{Principal as PrincipalInfo, PrincipalLimit};
 
 /// An account of the key `k1`.
 pub(crate) const OWN: &str = "live/acme/-/key=k1/calls/open";

@@ -5,8 +5,9 @@ use crate::reservations::{permits, reserve, reserve_many};
 use crate::world::{DEADLINE, State, World, allow, limit, until};
 use std::time::{Duration, Instant};
 use tollgate_core::base::ids::{Slot, Units};
-use tollgate_core::catalog::{Allowance, Limit, OnSwitch, Overage, Quota};
-use tollgate_core::model::account::{Environment, Per, Window};
+use tollgate_core::model::account::{Environment, Per};
+use tollgate_core::model::catalog::{Allowance, Limit, OnSwitch, Overage, Quota};
+use tollgate_core::model::window::Window;
 use tollgate_edge::{CheckRequest, Edge, Reason};
 
 /// Checks as long as one passes; answers how many did.

@@ -5,8 +5,8 @@ use crate::reservations::permits;
 use crate::world::{DEADLINE, World, allow, limit, ready, until};
 use std::time::Duration;
 use tollgate_core::base::ids::{NodeId, Slot};
-use tollgate_core::catalog::{Limit, OnUnavailable};
 use tollgate_core::model::account::Per;
+use tollgate_core::model::catalog::{Limit, OnUnavailable};
 use tollgate_edge::{CheckRequest, Cost, Edge, EdgeConfig, Reason};
 
 const QUOTA: u64 = 10_000;

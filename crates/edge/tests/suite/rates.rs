@@ -3,8 +3,8 @@
 use crate::world::{DEADLINE, World, allow, limit, ready, until};
 use std::time::{Duration, Instant};
 use tollgate_core::base::ids::NodeId;
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, Pace};
 use tollgate_core::model::account::Per;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable, Pace};
 use tollgate_core::model::rate::Rate;
 use tollgate_edge::{CheckRequest, Cost, Edge, EdgeConfig, LimitKind, LimitState, Reason};
 

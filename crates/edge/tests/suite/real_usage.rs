@@ -3,9 +3,9 @@
 use crate::rates::{hourly, rate};
 use crate::world::{DEADLINE, World};
 use std::time::{Duration, Instant};
-use tollgate_core::catalog::Limit;
-use tollgate_core::ledger::admin::Change;
 use tollgate_core::model::account::Per;
+use tollgate_core::model::catalog::Limit;
+use tollgate_core::protocol::admin::Change;
 use tollgate_edge::{Cost, Decision, Edge, Reason, Request, ReservationId, ReserveOptions};
 
 const GB: u64 = 1_000_000_000;

@@ -3,8 +3,8 @@
 use crate::rates::hourly;
 use crate::world::{DEADLINE, World, allow, limit, until};
 use std::time::Duration;
-use tollgate_core::catalog::{Allowance, Limit};
 use tollgate_core::model::account::{Name, Per};
+use tollgate_core::model::catalog::{Allowance, Limit};
 use tollgate_edge::{
     CheckRequest, Cost, Edge, LimitKind, RESERVATION_TTL, Reason, ReservationId, SettleError,
 };

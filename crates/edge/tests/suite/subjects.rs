@@ -4,8 +4,8 @@ use crate::world::{DEADLINE, World, limit, ready, until};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Instant;
 use tollgate_core::base::ids::NodeId;
-use tollgate_core::catalog::{Allowance, Limit, Pace};
 use tollgate_core::model::account::Per;
+use tollgate_core::model::catalog::{Allowance, Limit, Pace};
 use tollgate_core::model::rate::Rate;
 use tollgate_edge::{CheckRequest, Edge, Reason};
 

@@ -3,8 +3,9 @@
 use crate::world::{World, limit, until};
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{Allowance, Limit, Overage, Quota};
-use tollgate_core::model::account::{Per, Window};
+use tollgate_core::model::account::Per;
+use tollgate_core::model::catalog::{Allowance, Limit, Overage, Quota};
+use tollgate_core::model::window::Window;
 use tollgate_edge::{CheckRequest, Reason};
 
 /// 2026-12-18T00:00:00Z.

@@ -15,14 +15,15 @@ use tollgate_core::base::ids::{
 };
 use tollgate_core::base::tagged::Advisory;
 use tollgate_core::base::time::{LedgerTime, Mono, Received, Sent};
-use tollgate_core::catalog::{
-    Allowance, Catalog, Limit, OnSwitch, OnUnavailable, PepperId, Refusal, SecretMac,
-};
+use tollgate_core::catalog::{CallerRefusal, Catalog};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::model::account::{AccountId, Environment, Name, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{
+    Allowance, Limit, OnSwitch, OnUnavailable, PepperId, SecretMac,
+};
 use tollgate_core::model::credential;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::protocol::cluster_info::{ClusterId, ClusterInfo, Member, MemberList};
 use tollgate_core::protocol::command::{
     Assign, CloseSession, Command, Entry, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply,
@@ -31,7 +32,7 @@ use tollgate_core::protocol::command::{
 use tollgate_core::protocol::message::{
     EdgeMessage, Hello, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome, Sender, SessionAnswer,
 };
-use tollgate_core::quota::issuer::{Issuer, Output, ResolveLease};
+use tollgate_core::quota::issuer::{Issuer, IssuerOutput, ResolveLease};
 use tollgate_core::shares::divider::{Divider, View};
 use tollgate_edge::{CheckRequest, Edge, EdgeConfig, NodeConfig, Reason, SessionState, TlsConfig};
 use tollgate_wire::certs::{Authority, Validity};
@@ -686,14 +687,16 @@ impl State {
             while let Some(output) = self.nodes.get_mut(&id).unwrap().issuer.poll() {
                 let node = &self.nodes[&id];
                 match output {
-                    Output::Propose(position) => self.propose(id, Command::Position(position)),
-                    Output::Answer(answer) => {
+                    IssuerOutput::Propose(position) => {
+                        self.propose(id, Command::Position(position))
+                    }
+                    IssuerOutput::Answer(answer) => {
                         node.send(answer.boot, Class::Lease, NodeMessage::Lease(answer));
                     }
-                    Output::Recall { to, recall } => {
+                    IssuerOutput::Recall { to, recall } => {
                         node.send(to, Class::Lease, NodeMessage::Recall(recall));
                     }
-                    Output::Tick => {
+                    IssuerOutput::Tick => {
                         self.apply(Command::Tick);
                     }
                 }
@@ -923,11 +926,13 @@ impl State {
                 let terms = Box::new(tollgate_core::base::tagged::Tagged(terms));
                 (ResolveOutcome::Licensed(Arc::new(principal), terms), lease)
             }
-            Err(Refusal::Revoked | Refusal::KeyExpired) => (ResolveOutcome::Revoked, None),
-            Err(Refusal::LicenseSuspended | Refusal::LicenseExpired) => {
+            Err(CallerRefusal::Revoked | CallerRefusal::KeyExpired) => {
+                (ResolveOutcome::Revoked, None)
+            }
+            Err(CallerRefusal::LicenseSuspended | CallerRefusal::LicenseExpired) => {
                 (ResolveOutcome::LicenseSuspended, None)
             }
-            Err(Refusal::Invalid) => (ResolveOutcome::Invalid, None),
+            Err(CallerRefusal::Invalid) => (ResolveOutcome::Invalid, None),
         };
         ResolveAnswer {
             nonce: resolve.nonce,

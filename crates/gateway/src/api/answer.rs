@@ -21,7 +21,7 @@ pub(super) struct CheckResponse<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     overage: Option<&'a Name>,
     customer: Option<&'a Name>,
-    limits: Limits<'a>,
+    limits: LimitsBody<'a>,
     retry_after_ms: Option<u64>,
     revision: String,
     stale_ms: Option<u64>,
@@ -35,10 +35,10 @@ pub(super) struct CheckResponse<'a> {
     explain: Option<Vec<String>>,
 }
 
-struct Limits<'a>(&'a Decision);
+struct LimitsBody<'a>(&'a Decision);
 
 #[derive(Serialize)]
-struct Limit<'a> {
+struct LimitBody<'a> {
     name: &'a Name,
     kind: &'static str,
     limit: u64,
@@ -49,10 +49,10 @@ struct Limit<'a> {
     applies: bool,
 }
 
-impl Serialize for Limits<'_> {
+impl Serialize for LimitsBody<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let limits = self.0.limits().zip(self.0.applies());
-        to.collect_seq(limits.map(|(limit, applies)| Limit {
+        to.collect_seq(limits.map(|(limit, applies)| LimitBody {
             name: limit.name,
             kind: limit.kind.as_str(),
             limit: limit.limit,
@@ -81,7 +81,7 @@ impl<'a> CheckResponse<'a> {
             refused_by: decision.refused_by(),
             overage: decision.overage(),
             customer: decision.customer(),
-            limits: Limits(decision),
+            limits: LimitsBody(decision),
             retry_after_ms: outcome.retry_after_ms,
             revision: outcome.revision.to_string(),
             stale_ms: outcome.stale_ms,

@@ -16,7 +16,7 @@ use serde_path_to_error::Segment;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tollgate_core::base::ids::Units;
-use tollgate_core::catalog::model::QUOTA_MAX;
+use tollgate_core::model::catalog::QUOTA_MAX;
 use tollgate_core::model::terms::REQUESTS;
 
 /// The maximum size of a body.

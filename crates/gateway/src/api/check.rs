@@ -8,7 +8,7 @@ use super::answer::{CheckResponse, json};
 use super::body::{self, Costs, JsonBody, OnlyNull};
 use super::client_request::{ClientHeaders, ClientUrl};
 use super::{AppState, CHECKS_MAX};
-use crate::auth::signature::{Purpose, Received, Transport};
+use crate::auth::signature::{Purpose, ReceivedRequest, RequestTransport};
 use crate::guard::{HeaderRules, parse_address};
 use crate::problem::{self, Problem};
 use axum::body::{Body, HttpBody};
@@ -46,7 +46,7 @@ pub fn is_path(text: &str) -> bool {
 }
 
 /// A request from a JSON body, with the lists that it borrows.
-pub(super) struct Asked<'r> {
+pub(super) struct ParsedCheck<'r> {
     request: Request<'r>,
     /// The caller, if the body names a license or passes an access token or a signature.
     identity: Option<Identity>,
@@ -55,8 +55,8 @@ pub(super) struct Asked<'r> {
     scopes: Vec<&'r str>,
 }
 
-impl Asked<'_> {
-    /// Like [`Asked::request`], for a request that needs a route. A path without a method would match
+impl ParsedCheck<'_> {
+    /// Like [`ParsedCheck::request`], for a request that needs a route. A path without a method would match
     /// only the routes for `*`, which may be more open than the one that is meant.
     pub(super) fn routed(&self, checks: &impl Checks) -> Result<Request<'_>, Problem> {
         let lacks_method = self.request.path.is_some() && self.request.method.is_none();
@@ -120,11 +120,11 @@ async fn signer<E: Checks>(
     purpose: Purpose,
 ) -> Option<Identity> {
     let target = method.zip(url.map(ClientUrl::path_and_query));
-    let unknown = Transport::Stated {
+    let unknown = RequestTransport::Stated {
         scheme: "",
         authority: "",
     };
-    let received = Received {
+    let received = ReceivedRequest {
         headers: headers?,
         target: target
             .ok_or("The signature cannot be checked without the fields `method` and `url`."),
@@ -204,7 +204,7 @@ macro_rules! request_body {
                 state: &AppState<E>,
                 headers: &'r HeaderMap,
                 purpose: Purpose,
-            ) -> Result<Asked<'r>, Problem> {
+            ) -> Result<ParsedCheck<'r>, Problem> {
                 let cost = self.cost.map(Cost::new).transpose();
                 let cost = cost.map_err(|_| Self::invalid("cost"))?;
                 let costs = body::costs::<Self>(self.cost, self.costs.as_ref())?;
@@ -246,7 +246,7 @@ macro_rules! request_body {
                 request.feature = self.feature.as_deref();
                 request.refuses_test_keys = state.rules.refuses_test_keys();
                 let attributes = self.attributes.iter().flatten();
-                Ok(Asked {
+                Ok(ParsedCheck {
                     request,
                     identity,
                     costs,
@@ -324,8 +324,8 @@ pub(crate) async fn check<E: Checks>(
     };
     let body: CheckBody<'_> = body::parse(&bytes)?;
     let (question, purpose) = match body.peek {
-        Some(true) => (Question::Peek, Purpose::Peek),
-        _ => (Question::Check, Purpose::Admit),
+        Some(true) => (CheckQuestion::Peek, Purpose::Peek),
+        _ => (CheckQuestion::Check, Purpose::Admit),
     };
     let asked = body.request(&state, &headers, purpose).await?;
     let decision = decide(&state, &asked.routed(&state.edge)?, question).await?;
@@ -344,7 +344,7 @@ pub(crate) async fn report<E: Checks>(
     let bytes = body::read(&state, &headers, body).await?;
     let body: ReportBody<'_> = body::parse(&bytes)?;
     let asked = body.request(&state, &headers, Purpose::Report).await?;
-    let decision = decide(&state, &asked.request(), Question::Record).await?;
+    let decision = decide(&state, &asked.request(), CheckQuestion::Record).await?;
     Ok(json(&CheckResponse::new(
         &decision,
         &state.rules,
@@ -354,7 +354,7 @@ pub(crate) async fn report<E: Checks>(
 
 /// What to ask the edge about a request.
 #[derive(Clone, Copy)]
-pub(super) enum Question {
+pub(super) enum CheckQuestion {
     Check,
     Peek,
     Record,
@@ -363,23 +363,23 @@ pub(super) enum Question {
 pub(super) async fn decide<E: Checks>(
     state: &AppState<E>,
     request: &Request<'_>,
-    question: Question,
+    question: CheckQuestion,
 ) -> Result<Decision, Problem> {
     let checks = &state.edge;
     let decided = async {
         Ok(match (checks.edge(), question) {
-            (Some(edge), Question::Check) => {
+            (Some(edge), CheckQuestion::Check) => {
                 let screened = state.abuse.screen(edge, *request);
                 screened.finish(edge.on(&screened.request()).check_or_wait().await)
             }
-            (Some(edge), Question::Peek) => {
+            (Some(edge), CheckQuestion::Peek) => {
                 let screened = state.abuse.screen(edge, *request);
                 screened.finish_peek(edge.on(&screened.request()).peek().await)
             }
-            (Some(edge), Question::Record) => edge.on(request).record().await,
-            (None, Question::Check) => checks.check_or_wait(&basic(request)?).await,
-            (None, Question::Peek) => checks.peek(&basic(request)?).await,
-            (None, Question::Record) => checks.record(&basic(request)?).await,
+            (Some(edge), CheckQuestion::Record) => edge.on(request).record().await,
+            (None, CheckQuestion::Check) => checks.check_or_wait(&basic(request)?).await,
+            (None, CheckQuestion::Peek) => checks.peek(&basic(request)?).await,
+            (None, CheckQuestion::Record) => checks.record(&basic(request)?).await,
         })
     };
     timed(state, decided).await?

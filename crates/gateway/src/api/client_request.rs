@@ -1,6 +1,6 @@
 //! The fields `url` and `headers` of a check, with which an application passes on its client's request.
 
-use crate::auth::signature::Transport;
+use crate::auth::signature::RequestTransport;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -19,8 +19,8 @@ impl ClientUrl {
         self.0.path_and_query().map_or("", |both| both.as_str())
     }
 
-    pub(super) fn transport(&self) -> Transport<'_> {
-        Transport::Stated {
+    pub(super) fn transport(&self) -> RequestTransport<'_> {
+        RequestTransport::Stated {
             scheme: self.0.scheme_str().unwrap_or_default(),
             authority: self.0.authority().map_or("", |found| found.as_str()),
         }

@@ -2,7 +2,7 @@
 
 use super::answer::json;
 use super::{AppState, timed};
-use crate::auth::signature::{BodyAccess, Transport};
+use crate::auth::signature::{BodyAccess, RequestTransport};
 use crate::problem::{self, Problem};
 use axum::extract::State;
 use axum::response::Response;
@@ -11,8 +11,8 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
-use tollgate_core::catalog::model::{LicenseStatus, Overage};
 use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::catalog::{LicenseStatus, Overage};
 use tollgate_core::model::terms::{CallerTerms, Ending, Feature, Scope};
 use tollgate_edge::{Checks, Decision};
 
@@ -29,12 +29,12 @@ struct Entitlements<'a> {
     expiry_reason: Option<Ending>,
     scopes: Vec<&'a Scope>,
     features: &'a BTreeMap<Name, Feature>,
-    seats: Option<Seats>,
-    limits: Vec<Limit>,
+    seats: Option<EntitledSeats>,
+    limits: Vec<EntitledLimit>,
 }
 
 #[derive(Serialize)]
-struct Seats {
+struct EntitledSeats {
     limit: u32,
     /// It is null while the cluster is unreachable.
     in_use: Option<u32>,
@@ -42,7 +42,7 @@ struct Seats {
 }
 
 #[derive(Serialize)]
-struct Limit {
+struct EntitledLimit {
     name: Name,
     kind: &'static str,
     meter: Name,
@@ -65,7 +65,7 @@ pub(crate) async fn entitlements<E: Checks>(
     let edge = state.edge.edge().ok_or_else(unsupported)?;
     // A signature has to be for this very request, since no gateway describes another one here.
     let target = Some((head.method.as_str(), head.uri.path()));
-    let transport = Transport::Direct {
+    let transport = RequestTransport::Direct {
         uri: &head.uri,
         trusts_peer: true,
         body: BodyAccess::Unseen,
@@ -95,7 +95,7 @@ pub(crate) async fn entitlements<E: Checks>(
         expiry_reason: expires.map(|_| terms.ending),
         scopes: decision.scopes().collect(),
         features: &terms.plan.features,
-        seats: terms.plan.seats.map(|seats| Seats {
+        seats: terms.plan.seats.map(|seats| EntitledSeats {
             limit: seats.count,
             in_use: decision.seats_in_use(),
             idle_ms: seats.idle_ms,
@@ -104,7 +104,7 @@ pub(crate) async fn entitlements<E: Checks>(
     }))
 }
 
-fn limits(decision: &Decision, terms: &CallerTerms) -> Vec<Limit> {
+fn limits(decision: &Decision, terms: &CallerTerms) -> Vec<EntitledLimit> {
     let limits = decision.limits().zip(decision.limit_terms());
     let limits = limits.map(|(state, details)| {
         let routes = terms
@@ -112,7 +112,7 @@ fn limits(decision: &Decision, terms: &CallerTerms) -> Vec<Limit> {
             .limits
             .get(state.name)
             .map(|limit| limit.routes.clone());
-        Limit {
+        EntitledLimit {
             name: state.name.clone(),
             kind: state.kind.as_str(),
             meter: details.meter.clone(),

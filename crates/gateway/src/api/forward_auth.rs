@@ -3,8 +3,8 @@
 //! Neither endpoint reads its query string, because Caddy appends the client's query to it.
 
 use super::{AppState, is_method};
-use crate::auth::signature::Transport;
-use crate::guard::{HeaderRules, Reply, identity};
+use crate::auth::signature::RequestTransport;
+use crate::guard::{AdapterReply, HeaderRules, identity};
 use crate::problem::{Problem, cut};
 use axum::body::Body;
 use axum::response::IntoResponse;
@@ -22,14 +22,14 @@ const ALLOWED: HeaderName = HeaderName::from_static("tollgate-allowed");
 
 /// One of the two forward auth endpoints.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Endpoint {
+pub(super) enum ForwardAuthEndpoint {
     /// For Caddy, Traefik and HAProxy.
     Standard,
     /// For nginx's `auth_request`.
     Nginx,
 }
 
-impl Endpoint {
+impl ForwardAuthEndpoint {
     pub(super) fn at(path: &str) -> Option<Self> {
         match path {
             "/v1/auth" => Some(Self::Standard),
@@ -45,8 +45,8 @@ impl Endpoint {
     ) -> Response<Body> {
         let headers = &request.headers;
         let transport = match self {
-            Self::Standard => Transport::ForwardAuth,
-            Self::Nginx => Transport::Nginx,
+            Self::Standard => RequestTransport::ForwardAuth,
+            Self::Nginx => RequestTransport::Nginx,
         };
         let reply = match self.validate(&state.rules, headers) {
             Ok(target) => {
@@ -54,10 +54,10 @@ impl Endpoint {
                     .authorize(headers, target, state.source(&request), transport)
                     .await
             }
-            Err(problem) => Reply::Refuse(problem),
+            Err(problem) => AdapterReply::Refuse(problem),
         };
         match reply {
-            Reply::Allow {
+            AdapterReply::Allow {
                 mut upstream,
                 client,
             } => {
@@ -68,8 +68,8 @@ impl Endpoint {
                 *response.headers_mut() = upstream;
                 response
             }
-            Reply::Refuse(problem) if self == Self::Nginx => for_nginx(problem),
-            Reply::Refuse(problem) => problem.into_response(),
+            AdapterReply::Refuse(problem) if self == Self::Nginx => for_nginx(problem),
+            AdapterReply::Refuse(problem) => problem.into_response(),
         }
     }
 

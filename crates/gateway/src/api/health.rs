@@ -15,14 +15,14 @@ use tollgate_edge::{Checks, SessionState, Status};
 
 /// How a part stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mark {
+enum PartHealth {
     Well,
     /// Something is wrong, and the edge is ready all the same.
     Faulty,
     Unready,
 }
 
-impl Mark {
+impl PartHealth {
     fn well_if(well: bool) -> Self {
         if well { Self::Well } else { Self::Unready }
     }
@@ -34,18 +34,21 @@ pub(crate) async fn live<E: Checks>(State(state): State<Arc<AppState<E>>>) -> Re
         status.session,
         SessionState::Failed(_) | SessionState::Closed
     );
-    page(&[(Mark::well_if(!over), format!("session: {}", status.session))])
+    page(&[(
+        PartHealth::well_if(!over),
+        format!("session: {}", status.session),
+    )])
 }
 
 pub(crate) async fn ready<E: Checks>(State(state): State<Arc<AppState<E>>>) -> Response {
     let mut parts = parts(&state.edge.status(), state.edge.can_admit());
     if state.is_draining() {
-        parts.push((Mark::Unready, "shutting down".to_owned()));
+        parts.push((PartHealth::Unready, "shutting down".to_owned()));
     }
     page(&parts)
 }
 
-fn parts(status: &Status, can_admit: bool) -> Vec<(Mark, String)> {
+fn parts(status: &Status, can_admit: bool) -> Vec<(PartHealth, String)> {
     let open = matches!(status.session, SessionState::Open { .. });
     let fresh = match status.stale_ms {
         Some(ms) => format!(
@@ -55,10 +58,13 @@ fn parts(status: &Status, can_admit: bool) -> Vec<(Mark, String)> {
         None => "view: not confirmed yet".to_owned(),
     };
     let mut parts = vec![
-        (Mark::well_if(open), format!("session: {}", status.session)),
+        (
+            PartHealth::well_if(open),
+            format!("session: {}", status.session),
+        ),
         // The view is what is left when the session is open and the edge is not ready.
         (
-            Mark::well_if(status.ready || (!open && status.stale_ms.is_some())),
+            PartHealth::well_if(status.ready || (!open && status.stale_ms.is_some())),
             fresh,
         ),
     ];
@@ -71,36 +77,39 @@ fn parts(status: &Status, can_admit: bool) -> Vec<(Mark, String)> {
         // One node that is away makes no edge unready.
         let well = node.connected || status.ready;
         parts.push((
-            Mark::well_if(well),
+            PartHealth::well_if(well),
             format!("node {} at {}: {state}", node.node, node.address),
         ));
     }
     for (node, slots) in &status.strangers {
         parts.push((
-            Mark::Faulty,
+            PartHealth::Faulty,
             format!(
                 "node {node}: `edge.nodes` does not name it, and it issues {slots} slots: their accounts get no units here"
             ),
         ));
     }
     if can_admit && !status.ready {
-        for (mark, _) in parts.iter_mut().filter(|(mark, _)| *mark == Mark::Unready) {
-            *mark = Mark::Faulty;
+        for (mark, _) in parts
+            .iter_mut()
+            .filter(|(mark, _)| *mark == PartHealth::Unready)
+        {
+            *mark = PartHealth::Faulty;
         }
         let line = "outage: only callers whose limits fail open (`on_unavailable`) are admitted";
-        parts.push((Mark::Faulty, line.to_owned()));
+        parts.push((PartHealth::Faulty, line.to_owned()));
     }
     parts
 }
 
-fn page(parts: &[(Mark, String)]) -> Response {
-    let well = parts.iter().all(|(mark, _)| *mark != Mark::Unready);
+fn page(parts: &[(PartHealth, String)]) -> Response {
+    let well = parts.iter().all(|(mark, _)| *mark != PartHealth::Unready);
     let mut text = String::new();
     for (mark, line) in parts {
         let sign = match mark {
-            Mark::Well => '+',
-            Mark::Faulty => '!',
-            Mark::Unready => '-',
+            PartHealth::Well => '+',
+            PartHealth::Faulty => '!',
+            PartHealth::Unready => '-',
         };
         // Writing to a text cannot fail.
         let _ = writeln!(text, "[{sign}]{line}");

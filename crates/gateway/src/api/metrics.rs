@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tollgate_edge::{Checks, Edge, Status};
 use tollgate_http::Slots;
-use tollgate_http::metrics::{Counter, Histogram, Page};
+use tollgate_http::metrics::{Counter, Histogram, MetricsPage};
 
 /// The upper bounds of the buckets of `tollgate_check_duration_seconds`.
 const BUCKETS: &[&str] = &[
@@ -22,12 +22,12 @@ const BUCKETS: &[&str] = &[
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 /// The metrics that the HTTP API counts itself.
-pub(crate) struct Metrics {
+pub(crate) struct ApiMetrics {
     check_duration: Histogram,
     responses: [Counter; CLASSES.len()],
 }
 
-impl Default for Metrics {
+impl Default for ApiMetrics {
     fn default() -> Self {
         Self {
             check_duration: Histogram::new(BUCKETS),
@@ -36,7 +36,7 @@ impl Default for Metrics {
     }
 }
 
-impl Metrics {
+impl ApiMetrics {
     pub(crate) fn observe_check(&self, took: Duration) {
         self.check_duration.observe(took);
     }
@@ -49,8 +49,8 @@ impl Metrics {
     }
 }
 
-pub(crate) async fn page<E: Checks>(State(state): State<Arc<AppState<E>>>) -> Page {
-    let mut page = Page::default();
+pub(crate) async fn page<E: Checks>(State(state): State<Arc<AppState<E>>>) -> MetricsPage {
+    let mut page = MetricsPage::default();
     page.build_info();
     page.process().await;
     let (status, counts) = (state.edge.status(), state.edge.check_counts());
@@ -111,7 +111,7 @@ pub(crate) async fn page<E: Checks>(State(state): State<Arc<AppState<E>>>) -> Pa
     page
 }
 
-fn abuse_counters<E: Checks>(page: &mut Page, state: &AppState<E>) {
+fn abuse_counters<E: Checks>(page: &mut MetricsPage, state: &AppState<E>) {
     let guesses = state.edge.edge().map(Edge::guess_counts);
     if let Some(guesses) = guesses.filter(|guesses| guesses.wrong > 0) {
         page.counter(
@@ -139,7 +139,7 @@ fn abuse_counters<E: Checks>(page: &mut Page, state: &AppState<E>) {
     }
 }
 
-fn edge_counters(page: &mut Page, status: &Status) {
+fn edge_counters(page: &mut MetricsPage, status: &Status) {
     let traffic = status.traffic;
     page.counter(
         "tollgate_edge_leases_total",
@@ -213,7 +213,7 @@ fn edge_counters(page: &mut Page, status: &Status) {
     );
 }
 
-fn edge_gauges(page: &mut Page, status: &Status) {
+fn edge_gauges(page: &mut MetricsPage, status: &Status) {
     page.seconds(
         "tollgate_edge_view_age_seconds",
         "Time since the cluster last confirmed this edge's cache. Absent if it never has.",

@@ -16,17 +16,17 @@ pub use check::{is_method, is_path};
 pub use door::{Door, DoorError, HttpConfig, serve};
 
 use crate::auth::Authenticator;
-use crate::auth::signature::Transport;
-use crate::guard::{AbuseGuard, HeaderRules, Reply};
+use crate::auth::signature::RequestTransport;
+use crate::guard::{AbuseGuard, AdapterReply, HeaderRules};
 use crate::problem;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::routing::{get, post};
-use check::Question;
+use check::CheckQuestion;
 use http::request::Parts;
 use http::{HeaderMap, Request, Response};
-use metrics::Metrics;
+use metrics::ApiMetrics;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub(crate) struct AppState<E> {
     /// True if a check may name a license in place of a credential.
     pub(crate) allows_license_checks: bool,
     pub(crate) abuse: AbuseGuard,
-    metrics: Metrics,
+    metrics: ApiMetrics,
     connections: Option<Slots>,
     bodies: Semaphore,
     checks: Semaphore,
@@ -65,7 +65,7 @@ impl<E: Checks> AppState<E> {
             authenticator: Arc::default(),
             allows_license_checks: false,
             abuse: AbuseGuard::default(),
-            metrics: Metrics::default(),
+            metrics: ApiMetrics::default(),
             connections,
             bodies: Semaphore::new(BODIES_MAX),
             checks: Semaphore::new(CHECKS_MAX),
@@ -88,8 +88,8 @@ impl<E: Checks> AppState<E> {
         headers: &HeaderMap,
         target: Option<(&str, &str)>,
         source: Option<IpAddr>,
-        transport: Transport<'_>,
-    ) -> Reply {
+        transport: RequestTransport<'_>,
+    ) -> AdapterReply {
         let replied = async {
             let mut described = self.rules.describe(headers, target, source)?;
             if let Some(edge) = self.edge.edge() {
@@ -97,10 +97,10 @@ impl<E: Checks> AppState<E> {
                     .authenticate(&self.authenticator, edge, transport)
                     .await;
             }
-            let decision = check::decide(self, &described.request(), Question::Check).await?;
+            let decision = check::decide(self, &described.request(), CheckQuestion::Check).await?;
             Ok(self.rules.reply(&decision, &described))
         };
-        replied.await.unwrap_or_else(Reply::Refuse)
+        replied.await.unwrap_or_else(AdapterReply::Refuse)
     }
 
     /// The client's address for a request from a gateway or an application.
@@ -139,7 +139,7 @@ pub(crate) fn service<E: Checks>(
         let (state, router) = (state.clone(), router.clone());
         async move {
             // Forward auth runs once for every request of the guarded API, so it skips the router.
-            let response = match forward_auth::Endpoint::at(request.uri().path()) {
+            let response = match forward_auth::ForwardAuthEndpoint::at(request.uri().path()) {
                 Some(endpoint) => endpoint.answer(&state, request.into_parts().0).await,
                 None => router.oneshot(request).await?,
             };

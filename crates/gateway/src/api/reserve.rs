@@ -36,7 +36,7 @@ const RESERVATION: (&str, &str) = (
 );
 
 #[derive(Serialize)]
-struct Reserved<'a> {
+struct ReservedBody<'a> {
     #[serde(flatten)]
     answer: CheckResponse<'a>,
     /// The units that are held. It is null if nothing is.
@@ -109,7 +109,7 @@ struct Extended {
 }
 
 #[derive(Serialize)]
-struct Settled {
+struct SettledBody {
     /// The units that were charged on `requests`.
     settled: u64,
     /// The units that were charged on each meter. It is omitted if the edge does not tell them.
@@ -146,7 +146,7 @@ pub(crate) async fn reserve<E: Checks>(
         None => timed(&state, state.edge.reserve(&basic(&request)?, options.ttl)).await?,
     };
     let reserved = edge.zip(id).and_then(|(edge, id)| edge.reserved(id));
-    Ok(json(&Reserved {
+    Ok(json(&ReservedBody {
         answer: CheckResponse::new(&decision, &state.rules, body.explain)?,
         reserved: reserved.map(Amounts::from_iter),
         reservation: id.map(|id| id.to_string()),
@@ -213,7 +213,7 @@ pub(crate) async fn settle<E: Checks>(
     let environment = edge.environment_of(id);
     let charged = edge.settle_costs(id, &costs).await;
     let charged = charged.map_err(|error| reservation_problem(&error))?;
-    Ok(json(&Settled {
+    Ok(json(&SettledBody {
         settled: on_requests(&charged),
         costs: Some(Amounts::from_iter(charged)),
         environment,
@@ -233,7 +233,7 @@ pub(crate) async fn release<E: Checks>(
     };
     let environment = edge.environment_of(id);
     edge.release(id).map_err(|_| unknown())?;
-    Ok(json(&Settled {
+    Ok(json(&SettledBody {
         settled: 0,
         costs: None,
         environment,
@@ -247,7 +247,7 @@ fn settle_basic(
     cost: Option<Units>,
 ) -> Result<Response, Problem> {
     let settled = checks.settle(id, cost).map_err(settle_problem)?;
-    Ok(json(&Settled {
+    Ok(json(&SettledBody {
         settled,
         costs: None,
         environment: None,

@@ -15,7 +15,7 @@ use crate::rare_warning::RareWarning;
 use std::net::IpAddr;
 use tollgate_core::model::identity::{AcceptedCredentials, IMPORTED_KEY_BYTES_MAX};
 use tollgate_edge::{Edge, Identity, Reason};
-use tollgate_http::metrics::Page;
+use tollgate_http::metrics::MetricsPage;
 
 const UNSUPPORTED: &str =
     "The credential is not a known key, and this service cannot verify access tokens.";
@@ -43,7 +43,7 @@ impl Tokens {
     }
 
     /// There are no metrics about tokens.
-    pub(crate) fn write_metrics(&self, _page: &mut Page) {}
+    pub(crate) fn write_metrics(&self, _page: &mut MetricsPage) {}
 }
 
 async fn refuse(

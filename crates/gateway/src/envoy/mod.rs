@@ -6,8 +6,8 @@ mod settle;
 mod tickets;
 
 use crate::api::{AppState, timed};
-use crate::auth::signature::Transport;
-use crate::guard::{Reply, Running};
+use crate::auth::signature::RequestTransport;
+use crate::guard::{AdapterReply, RunningRequest};
 use crate::layer::grpc_code;
 use crate::problem::Problem;
 use axum::Router;
@@ -119,9 +119,9 @@ impl ExtAuthz {
         headers: &HeaderMap,
         (method, path): (&str, &str),
         source: Option<IpAddr>,
-        transport: Transport<'_>,
+        transport: RequestTransport<'_>,
         settles: bool,
-    ) -> Result<(Reply, Option<InFlight>), Problem> {
+    ) -> Result<(AdapterReply, Option<InFlight>), Problem> {
         let AppState { edge, rules, .. } = &*self.state;
         let target = Some((method, path)).filter(|_| !method.is_empty());
         let route = settles.then(|| edge.route(method, path)).flatten();
@@ -166,7 +166,7 @@ impl Authorization for ExtAuthz {
             std::mem::take(&mut http.scheme),
             std::mem::take(&mut http.host),
         );
-        let transport = Transport::Stated {
+        let transport = RequestTransport::Stated {
             scheme: &scheme,
             authority: &host,
         };
@@ -178,9 +178,9 @@ impl Authorization for ExtAuthz {
         let decided = self
             .decide(&headers, (&method, &path), source, transport, settles)
             .await;
-        let (reply, held) = decided.unwrap_or_else(|problem| (Reply::Refuse(problem), None));
+        let (reply, held) = decided.unwrap_or_else(|problem| (AdapterReply::Refuse(problem), None));
         let (code, response) = match reply {
-            Reply::Allow { upstream, client } => {
+            AdapterReply::Allow { upstream, client } => {
                 // Envoy removes headers after it sets them, so those that are overwritten must stay.
                 let mut withheld = rules.withheld_headers(&headers);
                 withheld.retain(|name| !upstream.contains_key(name));
@@ -192,7 +192,7 @@ impl Authorization for ExtAuthz {
                 };
                 (Code::Ok, HttpResponse::OkResponse(allowed))
             }
-            Reply::Refuse(problem) => {
+            AdapterReply::Refuse(problem) => {
                 let (head, body) = problem.into_http().into_parts();
                 let denied = DeniedHttpResponse {
                     status: Some(HttpStatus {
@@ -210,7 +210,8 @@ impl Authorization for ExtAuthz {
                 ..rpc::Status::default()
             }),
             http_response: Some(response),
-            dynamic_metadata: held.map(|held| self.settlements.expect(Running::new(held), local)),
+            dynamic_metadata: held
+                .map(|held| self.settlements.expect(RunningRequest::new(held), local)),
         }))
     }
 }

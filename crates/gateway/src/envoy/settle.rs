@@ -5,7 +5,7 @@
 //! response. The metadata also names this edge's address, so that Envoy can send the call here.
 
 use super::tickets::Tickets;
-use crate::guard::{Measured, Running};
+use crate::guard::{Measured, RunningRequest};
 use crate::rare_warning::RareWarning;
 use envoy_types::pb::envoy::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_response::Code;
@@ -30,7 +30,7 @@ pub(super) struct Settlements {
 impl Settlements {
     /// Keeps a request until Envoy settles it, and returns the metadata for the check's answer.
     /// `edge` is the address at which Envoy reached this edge.
-    pub(super) fn expect(&self, running: Running, edge: Option<SocketAddr>) -> Struct {
+    pub(super) fn expect(&self, running: RunningRequest, edge: Option<SocketAddr>) -> Struct {
         let headers = running.headers().collect::<Vec<_>>().join(" ");
         let edge = edge.map(|edge| SocketAddr::new(edge.ip().to_canonical(), edge.port()));
         let fields = [

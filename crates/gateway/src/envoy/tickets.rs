@@ -1,6 +1,6 @@
 //! [`Tickets`]: the requests that Envoy has yet to settle.
 
-use crate::guard::Running;
+use crate::guard::RunningRequest;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,19 +20,19 @@ const TICKETS_MAX: usize = 2 * RESERVATIONS_MAX;
 #[derive(Default)]
 pub(super) struct Tickets {
     key: RandomState,
-    table: Mutex<Table>,
+    table: Mutex<TicketTable>,
 }
 
 #[derive(Default)]
-struct Table {
+struct TicketTable {
     last: u64,
     /// The requests below this number have given up their permits.
     first_with_permits: u64,
-    open: BTreeMap<u64, Running>,
+    open: BTreeMap<u64, RunningRequest>,
 }
 
 impl Tickets {
-    fn table(&self) -> MutexGuard<'_, Table> {
+    fn table(&self) -> MutexGuard<'_, TicketTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -41,7 +41,7 @@ impl Tickets {
     }
 
     /// Keeps a request and returns its ticket. If the table is full, the oldest request counts in full.
-    pub(super) fn issue(&self, running: Running) -> String {
+    pub(super) fn issue(&self, running: RunningRequest) -> String {
         let mut table = self.table();
         if table.open.len() >= TICKETS_MAX {
             table.open.pop_first();
@@ -53,7 +53,7 @@ impl Tickets {
     }
 
     /// Removes and returns the request of a ticket.
-    pub(super) fn redeem(&self, ticket: &str) -> Option<Running> {
+    pub(super) fn redeem(&self, ticket: &str) -> Option<RunningRequest> {
         let number = ticket.split_once('-')?.0.parse().ok()?;
         let is_genuine = self.ticket(number) == ticket;
         is_genuine.then(|| self.table().open.remove(&number))?

@@ -5,7 +5,7 @@ use http::{HeaderMap, StatusCode, header};
 use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_core::base::ids::Units;
-use tollgate_core::catalog::model::QUOTA_MAX;
+use tollgate_core::model::catalog::QUOTA_MAX;
 use tollgate_core::model::routes::{Measure, Route};
 use tollgate_edge::{Admission, InFlight, Interim, Reason};
 
@@ -15,7 +15,7 @@ const GRPC_STATUS: &str = "grpc-status";
 static NOT_MEASURED: RareWarning = RareWarning::new();
 
 /// An allowed request that holds units or permits. Dropping it charges what it holds.
-pub(crate) struct Running {
+pub(crate) struct RunningRequest {
     held: InFlight,
     began: Instant,
     /// The request's duration, if that has stopped before it is settled.
@@ -84,7 +84,7 @@ impl Measured {
     }
 }
 
-impl Running {
+impl RunningRequest {
     pub(crate) fn new(held: InFlight) -> Self {
         let began = Instant::now();
         Self {

@@ -1,8 +1,8 @@
 //! What all adapters share: reading a request's headers, and turning a decision into HTTP.
 //!
 //! An adapter reads a request with [`HeaderRules::describe`], asks the edge, and passes the decision to
-//! [`HeaderRules::reply`]. It then only has to deliver that [`Reply`] in the way its gateway expects.
-//! An adapter that sees the response ends the request with [`Running::finish`].
+//! [`HeaderRules::reply`]. It then only has to deliver that [`AdapterReply`] in the way its gateway expects.
+//! An adapter that sees the response ends the request with [`RunningRequest::finish`].
 
 mod abuse;
 mod client_address;
@@ -18,9 +18,9 @@ mod signature_settings;
 pub use abuse::PenaltyBoxConfig;
 pub(crate) use abuse::{AbuseGuard, MANY_NETWORKS_DEFAULT};
 pub(crate) use client_address::parse as parse_address;
-pub(crate) use measure::{Measured, Running};
-pub(crate) use reply::{Reply, ended};
-pub(crate) use request::Described;
+pub(crate) use measure::{Measured, RunningRequest};
+pub(crate) use reply::{AdapterReply, ended};
+pub(crate) use request::DescribedRequest;
 
 use crate::auth::signature;
 use http::{HeaderName, header};
@@ -39,7 +39,7 @@ pub struct HeaderRules {
     trusted_proxies: Vec<IpNet>,
     legacy_headers: bool,
     test_keys: TestKeys,
-    pub(crate) signatures: signature::Policy,
+    pub(crate) signatures: signature::SignaturePolicy,
 }
 
 /// What an adapter does with keys of the `test` environment, whose usage is never billed.
@@ -80,7 +80,7 @@ impl Default for HeaderRules {
             trusted_proxies: vec![loopback, IpAddr::from(Ipv6Addr::LOCALHOST).into()],
             legacy_headers: false,
             test_keys: TestKeys::default(),
-            signatures: signature::Policy::default(),
+            signatures: signature::SignaturePolicy::default(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The one mapping from a decision to a status, headers and a body.
 
-use super::{Described, HeaderRules, identity, rate_limit};
+use super::{DescribedRequest, HeaderRules, identity, rate_limit};
 use crate::problem::Problem;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tollgate_core::model::tariff::Denied;
@@ -17,7 +17,7 @@ const RETRY_WITHOUT_REFILL_S: u64 = 60;
 const QUOTA_EXCEEDED: &str = "https://iana.org/assignments/http-problem-types#quota-exceeded";
 
 /// What an adapter does with a request.
-pub(crate) enum Reply {
+pub(crate) enum AdapterReply {
     /// Pass the request on.
     Allow {
         /// Headers to set on the request.
@@ -42,10 +42,14 @@ pub(crate) fn ended(reason: Reason) -> Problem {
 
 impl HeaderRules {
     /// Turns a decision into what the upstream and the client are told.
-    pub(crate) fn reply(&self, decision: &Decision, request: &Described<'_>) -> Reply {
+    pub(crate) fn reply(
+        &self,
+        decision: &Decision,
+        request: &DescribedRequest<'_>,
+    ) -> AdapterReply {
         let is_unrouted = decision.denied() == Some(&Denied::NoRoute);
         match self.refusal(decision, request.target.err().filter(|_| is_unrouted)) {
-            Some(problem) => Reply::Refuse(problem),
+            Some(problem) => AdapterReply::Refuse(problem),
             None => {
                 let upstream = identity::headers(decision, request.user());
                 let mut client = HeaderMap::new();
@@ -53,7 +57,7 @@ impl HeaderRules {
                 if let Some(limit) = upstream.get(identity::OVERAGE) {
                     client.insert(identity::OVERAGE, limit.clone());
                 }
-                Reply::Allow { upstream, client }
+                AdapterReply::Allow { upstream, client }
             }
         }
     }

@@ -1,9 +1,9 @@
-//! [`Described`]: what an adapter knows about a request of the guarded API.
+//! [`DescribedRequest`]: what an adapter knows about a request of the guarded API.
 
 use super::HeaderRules;
 use super::header_names::hyphenated;
 use crate::auth::Authenticator;
-use crate::auth::signature::{ContentDigest, Purpose, Received, Transport};
+use crate::auth::signature::{ContentDigest, Purpose, ReceivedRequest, RequestTransport};
 use crate::problem::Problem;
 use http::{HeaderMap, HeaderName};
 use std::net::IpAddr;
@@ -23,11 +23,11 @@ const METHOD_OVERRIDES: [&str; 3] = [
 ];
 
 /// A request of the guarded API, as its headers describe it.
-pub(crate) struct Described<'h> {
+pub(crate) struct DescribedRequest<'h> {
     headers: &'h HeaderMap,
     rules: &'h HeaderRules,
     credential: &'h str,
-    /// The caller, if [`Described::authenticate`] has verified a token or a signature.
+    /// The caller, if [`DescribedRequest::authenticate`] has verified a token or a signature.
     identity: Option<Identity>,
     /// The method and the raw path, or a sentence that says why no route can be chosen.
     pub(super) target: Result<(&'h str, &'h str), &'static str>,
@@ -43,7 +43,7 @@ impl HeaderRules {
         headers: &'h HeaderMap,
         target: Option<(&'h str, &'h str)>,
         source: Option<IpAddr>,
-    ) -> Result<Described<'h>, Problem> {
+    ) -> Result<DescribedRequest<'h>, Problem> {
         self.check_connection(headers)?;
         let target = match target {
             None => Err("The gateway did not pass on the method and path of this request."),
@@ -58,7 +58,7 @@ impl HeaderRules {
             attributes.extend(text(headers, name)?.map(|value| (attribute.as_str(), value)));
         }
         let user = self.user_header.as_ref().map(|name| text(headers, name));
-        Ok(Described {
+        Ok(DescribedRequest {
             headers,
             rules: self,
             credential: self.credential(headers)?,
@@ -71,14 +71,14 @@ impl HeaderRules {
     }
 }
 
-impl Described<'_> {
+impl DescribedRequest<'_> {
     /// Verifies the request's access token, or its signature if it has no key or token. Returns the
     /// digest that the adapter must check the body against.
     pub(crate) async fn authenticate(
         &mut self,
         authenticator: &Authenticator,
         edge: &Edge,
-        transport: Transport<'_>,
+        transport: RequestTransport<'_>,
     ) -> Option<ContentDigest> {
         if !self.credential.is_empty() {
             self.identity = authenticator
@@ -86,7 +86,7 @@ impl Described<'_> {
                 .await;
             return None;
         }
-        let received = Received {
+        let received = ReceivedRequest {
             headers: self.headers,
             target: self.target,
             transport,

@@ -1,7 +1,7 @@
 //! The settings of [`HeaderRules`] for signed requests.
 
 use super::{HeaderRules, SettingError};
-use crate::auth::signature::Origin;
+use crate::auth::signature::UrlOrigin;
 use std::time::Duration;
 
 impl HeaderRules {
@@ -26,7 +26,7 @@ impl HeaderRules {
     /// # Errors
     /// Returns [`SettingError`] if an entry is more or less than a scheme, a host and a port.
     pub fn signature_origins(mut self, origins: &[impl AsRef<str>]) -> Result<Self, SettingError> {
-        let parsed = origins.iter().map(|text| Origin::parse(text.as_ref()));
+        let parsed = origins.iter().map(|text| UrlOrigin::parse(text.as_ref()));
         // The error does not quote the entry, which might contain a password.
         self.signatures.origins = parsed.collect::<Option<_>>().ok_or_else(|| {
             let problem =

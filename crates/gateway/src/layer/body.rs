@@ -21,12 +21,12 @@ pin_project_lite::pin_project! {
         inner: Option<B>,
         permit: Option<Permit>,
         refusal: Option<Bytes>,
-        ending: Ending<B>,
+        ending: BodyEnding<B>,
     }
 }
 
 /// How a body tells the client that it was cut short.
-pub(super) enum Ending<B> {
+pub(super) enum BodyEnding<B> {
     #[cfg(feature = "tonic")]
     GrpcStatus,
     Error(MakeFailing<B>),
@@ -35,7 +35,7 @@ pub(super) enum Ending<B> {
 /// Makes a response whose body fails, if `B` can do that.
 type MakeFailing<B> = fn(Reason) -> Option<Response<B>>;
 
-impl<B> Ending<B> {
+impl<B> BodyEnding<B> {
     /// `grpc_type` is the request's content type, if it is a gRPC call.
     pub(super) fn of(grpc_type: Option<&HeaderValue>, failing: MakeFailing<B>) -> Self {
         match grpc_type {
@@ -48,7 +48,7 @@ impl<B> Ending<B> {
 }
 
 impl<B> GuardedBody<B> {
-    pub(super) fn allowed(inner: B, permit: Option<Permit>, ending: Ending<B>) -> Self {
+    pub(super) fn allowed(inner: B, permit: Option<Permit>, ending: BodyEnding<B>) -> Self {
         Self {
             inner: Some(inner),
             permit,
@@ -63,7 +63,7 @@ impl<B> GuardedBody<B> {
             inner: None,
             permit: None,
             refusal,
-            ending: Ending::Error(|_| None),
+            ending: BodyEnding::Error(|_| None),
         }
     }
 }
@@ -91,8 +91,10 @@ impl<B: Body<Data = Bytes>> Body for GuardedBody<B> {
             *this.permit = None;
             match this.ending {
                 #[cfg(feature = "tonic")]
-                Ending::GrpcStatus => return Poll::Ready(Some(Ok(grpc_trailers(reason)))),
-                Ending::Error(failing) => this.inner.set(failing(reason).map(Response::into_body)),
+                BodyEnding::GrpcStatus => return Poll::Ready(Some(Ok(grpc_trailers(reason)))),
+                BodyEnding::Error(failing) => {
+                    this.inner.set(failing(reason).map(Response::into_body))
+                }
             }
         }
         let Some(mut inner) = this.inner.as_pin_mut() else {

@@ -17,15 +17,15 @@ use std::task::{Context, Poll, ready};
 use tollgate_edge::Reason;
 use tower::Service;
 
-type Answer<S, R> = Result<<S as Service<R>>::Response, <S as Service<R>>::Error>;
+type PendingResponse<S, R> = Result<<S as Service<R>>::Response, <S as Service<R>>::Error>;
 
 /// Waits for the service's answer. Fails if the request is ended first. `note` is given an answer that
 /// arrives after the client has gone.
 pub(super) async fn answer<S, R>(
     answering: S::Future,
     permit: &Permit,
-    note: fn(&Permit, &Answer<S, R>),
-) -> Result<Answer<S, R>, Reason>
+    note: fn(&Permit, &PendingResponse<S, R>),
+) -> Result<PendingResponse<S, R>, Reason>
 where
     S: Service<R, Future: Send> + 'static,
     R: 'static,
@@ -59,7 +59,7 @@ async fn unless_ended<F: Future>(
 struct Unanswered<'p, S: Service<R, Future: Send> + 'static, R: 'static> {
     answering: Option<Pin<Box<S::Future>>>,
     permit: &'p Permit,
-    note: fn(&Permit, &Answer<S, R>),
+    note: fn(&Permit, &PendingResponse<S, R>),
 }
 
 impl<S: Service<R, Future: Send> + 'static, R: 'static> Drop for Unanswered<'_, S, R> {

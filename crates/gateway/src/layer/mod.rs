@@ -16,12 +16,12 @@ pub(crate) use permit::WeakPermit;
 
 use crate::auth::Authenticator;
 use crate::auth::oauth::OAuthConfig;
-use crate::auth::signature::{BodyAccess, ContentDigest, Transport};
+use crate::auth::signature::{BodyAccess, ContentDigest, RequestTransport};
 use crate::config::{HANG_UP_WAIT, check_duration};
-use crate::guard::{AbuseGuard, HeaderRules, PenaltyBoxConfig, Reply, SettingError};
+use crate::guard::{AbuseGuard, AdapterReply, HeaderRules, PenaltyBoxConfig, SettingError};
 use crate::problem::Problem;
 use axum::extract::{ConnectInfo, OriginalUri};
-use body::Ending;
+use body::BodyEnding;
 use http::request::Parts;
 use http::{Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header};
 use std::net::SocketAddr;
@@ -188,7 +188,7 @@ impl TollgateLayer {
             request.attributes.retain(|(known, _)| known != name);
             request.attributes.push((name, value));
         }
-        let transport = Transport::Direct {
+        let transport = RequestTransport::Direct {
             uri,
             trusts_peer: peer.is_some_and(|peer| self.rules.is_trusted(peer)),
             body,
@@ -202,8 +202,8 @@ impl TollgateLayer {
         let permit = Admission::new(&screened.request(), &decision)
             .map(|admission| Permit::new(admission, in_flight, self.hang_up_wait));
         let (upstream, client) = match self.rules.reply(&decision, &request) {
-            Reply::Allow { upstream, client } => (upstream, client),
-            Reply::Refuse(problem) => return Err(problem),
+            AdapterReply::Allow { upstream, client } => (upstream, client),
+            AdapterReply::Refuse(problem) => return Err(problem),
         };
         for name in self.rules.withheld_headers(&head.headers) {
             head.headers.remove(name);
@@ -294,7 +294,7 @@ where
             if let Some(permit) = &permit {
                 hang_up::read_on::<S, _>(&mut response, permit);
             }
-            let ending = Ending::of(grpc.as_ref(), body::failing::<S, Request<In>>);
+            let ending = BodyEnding::of(grpc.as_ref(), body::failing::<S, Request<In>>);
             Ok(response.map(|body| GuardedBody::allowed(body, permit, ending)))
         })
     }

@@ -1,6 +1,6 @@
 //! [`Permit`]: what a request holds while it runs, what is measured meanwhile, and whether it must end.
 
-use crate::guard::{Measured, Running};
+use crate::guard::{Measured, RunningRequest};
 use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode};
 use http_body::Frame;
@@ -19,15 +19,15 @@ use tollgate_edge::{Admission, Edge, InFlight, Interim, Reason};
 /// dropped. Keep a clone for work that outlives the response, such as a WebSocket, and stop that work when
 /// [`Permit::ended`] completes. From then on the request holds no permits, and its time does not count.
 #[derive(Clone)]
-pub struct Permit(Arc<Held>);
+pub struct Permit(Arc<HeldPermit>);
 
 /// A reference to a [`Permit`] that does not keep its request from being settled.
-pub(crate) struct WeakPermit(Weak<Held>);
+pub(crate) struct WeakPermit(Weak<HeldPermit>);
 
-struct Held {
+struct HeldPermit {
     admission: Admission,
     hang_up_wait: Duration,
-    state: Mutex<State>,
+    state: Mutex<PermitState>,
     ended: Notify,
 }
 
@@ -39,8 +39,8 @@ pub(super) enum Half {
 }
 
 #[derive(Default)]
-struct State {
-    running: Option<Running>,
+struct PermitState {
+    running: Option<RunningRequest>,
     measured: Measured,
     is_uploading: bool,
     /// True if the client sends bytes outside the request's body.
@@ -59,13 +59,13 @@ impl Permit {
         held: Option<InFlight>,
         hang_up_wait: Duration,
     ) -> Self {
-        let mut state = State {
-            running: held.map(Running::new),
-            ..State::default()
+        let mut state = PermitState {
+            running: held.map(RunningRequest::new),
+            ..PermitState::default()
         };
         state.measured.request_bytes = Some(0);
         state.measured.response_bytes = Some(0);
-        Self(Arc::new(Held {
+        Self(Arc::new(HeldPermit {
             admission,
             hang_up_wait,
             state: Mutex::new(state),
@@ -100,7 +100,7 @@ impl Permit {
         add(&mut self.state().measured.response_bytes, bytes);
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, PermitState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -114,7 +114,7 @@ impl Permit {
         state
             .running
             .as_ref()
-            .and_then(Running::settled_route)
+            .and_then(RunningRequest::settled_route)
             .is_some()
     }
 
@@ -248,7 +248,7 @@ impl WeakPermit {
     }
 }
 
-impl State {
+impl PermitState {
     /// Notes the headers or the trailers of the response.
     fn read(&mut self, headers: &HeaderMap) {
         if let Some(running) = &self.running {
@@ -257,7 +257,7 @@ impl State {
     }
 }
 
-impl Drop for Held {
+impl Drop for HeldPermit {
     fn drop(&mut self) {
         let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
         // A handler that panics has failed.

@@ -70,18 +70,18 @@ pub(super) fn verify(body: &mut dyn Any, digest: ContentDigest) -> Mismatch {
     let mismatch = Mismatch::default();
     #[cfg(feature = "tonic")]
     if let Some(body) = body.downcast_mut::<tonic::body::Body>() {
-        *body = tonic::body::Body::new(Verified::new(take(body), digest, mismatch.clone()));
+        *body = tonic::body::Body::new(VerifiedBody::new(take(body), digest, mismatch.clone()));
         return mismatch;
     }
     if let Some(body) = body.downcast_mut::<axum::body::Body>() {
-        *body = axum::body::Body::new(Verified::new(take(body), digest, mismatch.clone()));
+        *body = axum::body::Body::new(VerifiedBody::new(take(body), digest, mismatch.clone()));
     } else {
         unreachable!("a digest is returned only for a body that can be wrapped");
     }
     mismatch
 }
 
-struct Verified<B> {
+struct VerifiedBody<B> {
     body: B,
     digest: ContentDigest,
     mismatch: Mismatch,
@@ -91,7 +91,7 @@ struct Verified<B> {
     has_matched: Option<bool>,
 }
 
-impl<B> Verified<B> {
+impl<B> VerifiedBody<B> {
     fn new(body: B, digest: ContentDigest, mismatch: Mismatch) -> Self {
         Self {
             body,
@@ -110,7 +110,7 @@ impl<B> Verified<B> {
     }
 }
 
-impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for Verified<B> {
+impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for VerifiedBody<B> {
     type Data = Bytes;
     type Error = BoxError;
 

@@ -19,10 +19,10 @@ const SHORT_BYTES_MAX: u64 = 64 * 1024;
 pub(super) fn observe(body: &mut dyn Any, headers: &HeaderMap, permit: &Permit) {
     #[cfg(feature = "tonic")]
     if let Some(body) = body.downcast_mut::<tonic::body::Body>() {
-        return Observed::wrap(body, permit, tonic::body::Body::new);
+        return ObservedUpload::wrap(body, permit, tonic::body::Body::new);
     }
     if let Some(body) = body.downcast_mut::<axum::body::Body>() {
-        Observed::wrap(body, permit, axum::body::Body::new);
+        ObservedUpload::wrap(body, permit, axum::body::Body::new);
     } else {
         permit.assume_request_bytes(content_length(headers));
     }
@@ -34,13 +34,13 @@ fn content_length(headers: &HeaderMap) -> Option<Units> {
     length.parse().ok().filter(|_| !is_chunked)
 }
 
-struct Observed<B> {
+struct ObservedUpload<B> {
     body: B,
     /// It is held until the body ends, because an API may go on reading after it has answered.
     permit: Option<Permit>,
 }
 
-impl<B: Body + Default> Observed<B> {
+impl<B: Body + Default> ObservedUpload<B> {
     fn wrap(body: &mut B, permit: &Permit, erase: fn(Self) -> B) {
         let length = body.size_hint().upper();
         let is_short = length.is_some_and(|bytes| bytes <= SHORT_BYTES_MAX);
@@ -55,7 +55,7 @@ impl<B: Body + Default> Observed<B> {
     }
 }
 
-impl<B> Observed<B> {
+impl<B> ObservedUpload<B> {
     fn finish(&mut self) {
         if let Some(permit) = self.permit.take() {
             permit.set_uploading(false);
@@ -63,13 +63,13 @@ impl<B> Observed<B> {
     }
 }
 
-impl<B> Drop for Observed<B> {
+impl<B> Drop for ObservedUpload<B> {
     fn drop(&mut self) {
         self.finish();
     }
 }
 
-impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Default + Unpin> Body for Observed<B> {
+impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Default + Unpin> Body for ObservedUpload<B> {
     type Data = Bytes;
     type Error = BoxError;
 

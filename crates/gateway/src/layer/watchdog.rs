@@ -34,13 +34,13 @@ thread_local! {
 
 pub(super) struct Watchdog {
     edge: Edge,
-    lists: [List; LISTS],
+    lists: [WatchList; LISTS],
 }
 
 /// The alignment gives each list its own cache line.
 #[derive(Default)]
 #[repr(align(128))]
-struct List(Mutex<Arrivals>);
+struct WatchList(Mutex<Arrivals>);
 
 #[derive(Default)]
 struct Arrivals {
@@ -56,7 +56,7 @@ impl Watchdog {
     }
 
     fn list(&self, index: usize) -> MutexGuard<'_, Arrivals> {
-        let List(list) = &self.lists[index];
+        let WatchList(list) = &self.lists[index];
         list.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

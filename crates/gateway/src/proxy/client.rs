@@ -6,10 +6,10 @@ use crate::guard::SettingError;
 use crate::http_client;
 use rustls::RootCertStore;
 
-pub(super) type Client = http_client::Client<Upload>;
+pub(super) type UpstreamClient = http_client::ProviderClient<Upload>;
 
 /// Builds an HTTP/1.1 client that keeps at most `pooled` idle connections.
-pub(super) fn build(config: &ProxyConfig, pooled: usize) -> Result<Client, SettingError> {
+pub(super) fn build(config: &ProxyConfig, pooled: usize) -> Result<UpstreamClient, SettingError> {
     http_client::build(roots(config)?, pooled).map_err(|error| {
         let problem = format!("cannot be used with TLS: {error}");
         SettingError::new("proxy.upstream", problem)

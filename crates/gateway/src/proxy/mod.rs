@@ -41,7 +41,7 @@ pub(crate) struct Proxy {
 struct Upstream {
     config: ProxyConfig,
     rules: HeaderRules,
-    client: client::Client,
+    client: client::UpstreamClient,
     stopped: watch::Receiver<()>,
     warning: RareWarning,
 }
@@ -52,7 +52,7 @@ struct WebSocket(OnUpgrade);
 
 /// The upstream's URL for a request. The request keeps its own until the layer has matched its route.
 #[derive(Clone)]
-struct Target(Uri);
+struct UpstreamTarget(Uri);
 
 impl Proxy {
     /// `pooled` is the most idle connections to keep to the upstream.
@@ -128,7 +128,7 @@ impl Upstream {
             ));
         }
         self.rules.check_connection(request.headers())?;
-        let target = Target(self.config.upstream.join(request.uri())?);
+        let target = UpstreamTarget(self.config.upstream.join(request.uri())?);
         request.extensions_mut().insert(target);
         if request.method() == Method::GET && headers::is_websocket(request.headers()) {
             let upgrade = WebSocket(hyper::upgrade::on(&mut *request));
@@ -145,7 +145,7 @@ impl Upstream {
         let permit = extensions.remove::<Permit>();
         head.uri = extensions
             .remove()
-            .map(|Target(uri)| uri)
+            .map(|UpstreamTarget(uri)| uri)
             .unwrap_or_default();
         head.version = Version::HTTP_11;
         let outgoing = &mut head.headers;

@@ -26,7 +26,7 @@ pub(super) async fn run(
     let copied = async {
         if let Ok((client, upstream)) = tokio::try_join!(client, upstream) {
             let socket = TokioIo::new(client);
-            let mut client = Counted { socket, permit };
+            let mut client = CountedStream { socket, permit };
             // An error means that one side has gone, which ends the WebSocket like a close does.
             let _ = tokio::io::copy_bidirectional(&mut client, &mut TokioIo::new(upstream)).await;
         }
@@ -39,12 +39,12 @@ pub(super) async fn run(
 }
 
 /// The client's side. Bytes are counted as they pass, because a copy that fails returns no totals.
-struct Counted {
+struct CountedStream {
     socket: TokioIo<Upgraded>,
     permit: Option<Permit>,
 }
 
-impl AsyncRead for Counted {
+impl AsyncRead for CountedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -59,7 +59,7 @@ impl AsyncRead for Counted {
     }
 }
 
-impl AsyncWrite for Counted {
+impl AsyncWrite for CountedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -33,10 +33,10 @@ pub(super) struct Upload {
 }
 
 /// Observes an [`Upload`].
-pub(super) struct Progress(watch::Receiver<Side>);
+pub(super) struct UploadProgress(watch::Receiver<Side>);
 
 impl Upload {
-    pub(super) fn new(body: Body, permit: Option<&Permit>) -> (Self, Progress) {
+    pub(super) fn new(body: Body, permit: Option<&Permit>) -> (Self, UploadProgress) {
         let (progress, observer) = watch::channel(Side::Upstream);
         let upload = Self {
             body,
@@ -45,11 +45,11 @@ impl Upload {
             hang_up_wait: permit.and_then(Permit::hang_up_wait),
             held_back: None,
         };
-        (upload, Progress(observer))
+        (upload, UploadProgress(observer))
     }
 }
 
-impl Progress {
+impl UploadProgress {
     /// Completes once nothing has moved for `timeout`.
     pub(super) async fn stalled(&mut self, timeout: Duration) {
         let moved = async |progress: &mut watch::Receiver<Side>| {

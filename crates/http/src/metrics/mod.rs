@@ -1,7 +1,7 @@
 //! Builds the `/metrics` page with `prometheus-client`.
 //!
 //! Most values are counted elsewhere, in crates that know nothing of Prometheus. A handler
-//! therefore reads them at each scrape and adds them to a new [`Page`].
+//! therefore reads them at each scrape and adds them to a new [`MetricsPage`].
 //!
 //! The page keeps Prometheus' text format 0.0.4, which Tollgate was released with and which every
 //! scraper reads. The library writes OpenMetrics, which differs in two places that matter here: a
@@ -23,7 +23,7 @@ use tollgate_wire::exposition::CONTENT_TYPE;
 pub use prometheus_client::metrics::counter::Counter;
 
 /// The names and values of one series' labels. Values are escaped when the page is written.
-pub type Labels = Vec<(&'static str, String)>;
+pub type MetricLabels = Vec<(&'static str, String)>;
 
 /// A histogram of durations, in seconds. Clones share their counts.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ impl Histogram {
 /// Names are given in full, including a counter's `_total`. No label may name a customer, key or
 /// account, because their number is unbounded.
 #[derive(Debug, Default)]
-pub struct Page(Vec<Family>);
+pub struct MetricsPage(Vec<Family>);
 
 #[derive(Debug)]
 struct Family {
@@ -79,12 +79,12 @@ struct Family {
 
 #[derive(Debug)]
 enum Samples {
-    Whole(MetricType, Vec<(Labels, u64)>),
+    Whole(MetricType, Vec<(MetricLabels, u64)>),
     Seconds(MetricType, Option<Duration>),
-    Histograms(Vec<(Labels, Histogram)>),
+    Histograms(Vec<(MetricLabels, Histogram)>),
 }
 
-impl Page {
+impl MetricsPage {
     fn add(&mut self, name: &'static str, help: &'static str, samples: Samples) {
         self.0.push(Family {
             name,
@@ -121,7 +121,7 @@ impl Page {
 
     /// Adds a gauge without labels.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, value: impl Into<u64>) {
-        let series = vec![(Labels::new(), value.into())];
+        let series = vec![(MetricLabels::new(), value.into())];
         self.add(name, help, Samples::Whole(MetricType::Gauge, series));
     }
 
@@ -130,7 +130,7 @@ impl Page {
         &mut self,
         name: &'static str,
         help: &'static str,
-        series: impl IntoIterator<Item = (Labels, u64)>,
+        series: impl IntoIterator<Item = (MetricLabels, u64)>,
     ) {
         let series = series.into_iter().collect();
         self.add(name, help, Samples::Whole(MetricType::Gauge, series));
@@ -143,7 +143,7 @@ impl Page {
 
     /// Adds a counter without labels.
     pub fn counter(&mut self, name: &'static str, help: &'static str, value: u64) {
-        self.counters(name, help, [(Labels::new(), value)]);
+        self.counters(name, help, [(MetricLabels::new(), value)]);
     }
 
     /// Adds a counter with one series for each set of labels.
@@ -151,7 +151,7 @@ impl Page {
         &mut self,
         name: &'static str,
         help: &'static str,
-        series: impl IntoIterator<Item = (Labels, u64)>,
+        series: impl IntoIterator<Item = (MetricLabels, u64)>,
     ) {
         let series = series.into_iter().collect();
         self.add(name, help, Samples::Whole(MetricType::Counter, series));
@@ -159,7 +159,7 @@ impl Page {
 
     /// Adds a histogram.
     pub fn histogram(&mut self, name: &'static str, help: &'static str, histogram: &Histogram) {
-        self.histograms(name, help, [(Labels::new(), histogram.clone())]);
+        self.histograms(name, help, [(MetricLabels::new(), histogram.clone())]);
     }
 
     /// Adds a histogram for each set of labels. All of them must have the same bounds.
@@ -167,7 +167,7 @@ impl Page {
         &mut self,
         name: &'static str,
         help: &'static str,
-        series: impl IntoIterator<Item = (Labels, Histogram)>,
+        series: impl IntoIterator<Item = (MetricLabels, Histogram)>,
     ) {
         let series = series.into_iter().collect();
         self.add(name, help, Samples::Histograms(series));
@@ -215,7 +215,7 @@ impl Collector for Family {
     }
 }
 
-impl IntoResponse for Page {
+impl IntoResponse for MetricsPage {
     fn into_response(self) -> Response {
         ([(header::CONTENT_TYPE, CONTENT_TYPE)], self.into_text()).into_response()
     }
@@ -232,7 +232,7 @@ mod tests {
         for ns in [100, 101, 2_000_000_000] {
             histogram.observe(Duration::from_nanos(ns));
         }
-        let mut page = Page::default();
+        let mut page = MetricsPage::default();
         page.counter("plain_total", "A counter.", u64::MAX);
         let labels = vec![("route", "a\"b\\c\n".to_owned())];
         page.counters("labeled_total", "A labeled counter.", [(labels, 2)]);

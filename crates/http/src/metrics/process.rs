@@ -2,7 +2,7 @@
 //!
 //! A metric whose file cannot be read is left out, so other systems have none of them.
 
-use super::{Page, Samples};
+use super::{MetricsPage, Samples};
 use prometheus_client::metrics::MetricType;
 use std::fs;
 use std::sync::OnceLock;
@@ -18,10 +18,10 @@ const SYSTEM_TIME: usize = 15;
 const START_TIME: usize = 22;
 
 /// Reads the metrics. This blocks while it lists the open files, which may be tens of thousands.
-pub(super) fn read() -> Page {
+pub(super) fn read() -> MetricsPage {
     let text = |path| fs::read_to_string(path).unwrap_or_default();
     let (stat, status) = (text("/proc/self/stat"), text("/proc/self/status"));
-    let mut page = Page::default();
+    let mut page = MetricsPage::default();
     if let (Some(user), Some(system)) = (time(&stat, USER_TIME), time(&stat, SYSTEM_TIME)) {
         page.add(
             "process_cpu_seconds_total",

@@ -8,9 +8,9 @@ use axum::extract::{Query, State};
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, Paging};
 use tollgate_api::ledger::{Account, AccountPage};
-use tollgate_core::catalog::Overage;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::model::account::{AccountId, Environment};
+use tollgate_core::model::catalog::Overage;
 use tollgate_core::model::terms::UNCAPPED;
 
 /// List quota accounts

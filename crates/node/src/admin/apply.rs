@@ -23,8 +23,10 @@ use tollgate_api::catalog::{
 use tollgate_api::common::DryRun;
 use tollgate_core::base::ids::Revision;
 use tollgate_core::catalog::file::{CatalogFile, FileItems};
-use tollgate_core::ledger::admin::{self, AdminCommand, AdminReply, Change, Item, ItemView, Trial};
+use tollgate_core::ledger::admin::Trial;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item, items_hash, parts};
 use tollgate_core::protocol::audit::AuditEntry;
+use tollgate_core::protocol::item::ItemView;
 use tollgate_core::protocol::version::CLUSTER_VERSION_2;
 
 /// Records looked up for a dry run while the replica's lock is held.
@@ -177,8 +179,8 @@ async fn choose_zone_rules(state: &AdminState, items: &mut [Item]) -> Result<(),
 
 /// The commands that apply some records: one, or the parts and their commit.
 fn commands(about: &About, items: Vec<Item>) -> Result<Vec<AdminCommand>, Problem> {
-    let hash = admin::items_hash(&items);
-    let mut parts = admin::parts(items);
+    let hash = items_hash(&items);
+    let mut parts = parts(items);
     if parts.len() == 1 {
         let items = parts.pop().unwrap_or_default();
         return Ok(vec![about.command(Change::Apply { items })]);

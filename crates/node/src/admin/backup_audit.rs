@@ -10,9 +10,9 @@ use crate::base::clock;
 use crate::raft::consensus::ProposeError;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tollgate_core::ledger::admin::AdminCommand;
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::AccessChange;
+use tollgate_core::protocol::admin::AdminCommand;
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::version::CLUSTER_VERSION_4;
 

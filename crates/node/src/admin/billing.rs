@@ -5,22 +5,21 @@ use super::changes::{About, judged, name, read, submit};
 use super::listings::{SLICE_ROWS, page, page_limit};
 use super::problem::{self, Problem};
 use super::roles::Caller;
+use crate::billing::views::event_row;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, ByLicense, NumberedPaging};
 use tollgate_api::ledger::{self as api, AddCredit, CreditAdded, CreditPage, EventPage};
 use tollgate_core::base::ids::Revision;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::AdminReply;
-use tollgate_core::ledger::credits::Credit;
-use tollgate_core::ledger::events::Event;
-use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::ledger::accounts::credits::Credit;
+use tollgate_core::ledger::tables::events::Event;
+use tollgate_core::model::account::Name;
+use tollgate_core::protocol::admin::AdminReply;
 use tollgate_core::protocol::credit::{Expiry, NewCredit};
 
 /// Give a license prepaid units
@@ -162,29 +161,4 @@ pub(super) async fn events(
         oldest: ledger.events_after(0).next().map(|(number, _)| number),
         newest: ledger.newest_event(),
     }))
-}
-
-/// An event as `GET /events` and webhooks show it.
-pub(crate) fn event_row(number: u64, Event { time, kind }: &Event) -> api::Event {
-    // The API has no types for the details, which differ for each kind of event.
-    let mut details = match json!(kind) {
-        Value::Object(fields) => BTreeMap::from_iter(fields),
-        _ => BTreeMap::new(),
-    };
-    if let Some(parts) = kind.account().map(AccountId::parts) {
-        let owner = [
-            ("environment", json!(parts.environment)),
-            ("customer", json!(parts.customer)),
-            ("license", json!(parts.license)),
-            ("limit", json!(parts.limit)),
-        ];
-        details.extend(owner.map(|(field, value)| (field.to_owned(), value)));
-    }
-    let kind = details.remove("type").unwrap_or_default();
-    api::Event {
-        number,
-        time_ms: time.0,
-        kind: kind.as_str().unwrap_or_default().to_owned(),
-        details,
-    }
 }

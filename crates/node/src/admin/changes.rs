@@ -25,9 +25,9 @@ use tollgate_core::base::hex;
 use tollgate_core::base::ids::Revision;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::catalog::Catalog;
-use tollgate_core::ledger::admin::{self, AdminCommand, AdminReply, Change};
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::AccessReply;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, malformed_reason};
 use tollgate_core::protocol::command::{Command, Reply};
 
 /// How long a change is proposed again while its outcome is unknown, in ms.
@@ -83,7 +83,7 @@ impl About {
                  X-Tollgate-Reason header",
             )
         })?;
-        if let Some(why) = admin::malformed_reason(&reason) {
+        if let Some(why) = malformed_reason(&reason) {
             return Err(problem::malformed(why));
         }
         let idempotency_key = match text("idempotency-key")? {

@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tollgate_http::Accepted;
+use tollgate_http::AcceptedConnection;
 use tollgate_wire::identity::PeerIdentity;
 use tollgate_wire::tls::Tls;
 
@@ -73,7 +73,7 @@ impl Connections {
     }
 
     /// Serves one connection until it ends.
-    pub(super) async fn serve(self: Arc<Self>, accepted: Accepted) {
+    pub(super) async fn serve(self: Arc<Self>, accepted: AcceptedConnection) {
         let mut socket = BufReader::new(accepted.socket);
         if self.plain_http_on_loopback && accepted.peer.ip().to_canonical().is_loopback() {
             let first = match timeout(HANDSHAKE_DEADLINE, socket.fill_buf()).await {

@@ -14,13 +14,14 @@ use tollgate_api::catalog::{CreatedKey, FindKey, FoundKey, ImportKeys, KeyChange
 use tollgate_api::common::{DryRun, ReasonOnly};
 use tollgate_core::base::ids::Slot;
 use tollgate_core::base::tagged::Tagged;
+use tollgate_core::catalog::Catalog;
 use tollgate_core::catalog::file::{IMPORT_REQUEST_KEYS_MAX, ImportedKeyEntry};
-use tollgate_core::catalog::{Catalog, PROBLEMS_MAX};
-use tollgate_core::ledger::admin::{AdminReply, Change, PART_BYTES_MAX};
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::identity::SignatureAlgorithm;
 use tollgate_core::model::key_details::SHARED_SECRET_PREFIX;
+use tollgate_core::model::problem::PROBLEMS_MAX;
 use tollgate_core::model::terms::KeyTerms;
+use tollgate_core::protocol::admin::{AdminReply, Change, PART_BYTES_MAX};
 use tollgate_core::protocol::credentials::{ImportedKey, KeyChange, SharedSecretKey};
 use tollgate_core::{base::hex, model::credential};
 

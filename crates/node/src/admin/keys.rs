@@ -17,13 +17,15 @@ use tollgate_api::catalog::{CreatedKey, KeyChanged, NewKey, RotateKey, RotatedKe
 use tollgate_api::common::ReasonOnly;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::base::tagged::{Tagged, is_default};
+use tollgate_core::catalog::Catalog;
 use tollgate_core::catalog::file::{Expiry, KeyEntry};
-use tollgate_core::catalog::{Catalog, OVERLAP_MS_MAX};
-use tollgate_core::ledger::admin::{AdminReply, Change, RestrictedKey};
 use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::catalog::OVERLAP_MS_MAX;
 use tollgate_core::model::credential;
 use tollgate_core::model::identity::SignatureAlgorithm;
 use tollgate_core::model::key_details::SHARED_SECRET_PREFIX;
+use tollgate_core::protocol::admin::{AdminReply, Change};
+use tollgate_core::protocol::item::RestrictedKey;
 
 /// How many public ids are tried for one key. Two random ids collide with a chance of 1 in 2^59.
 const DRAWS_MAX: usize = 3;

@@ -6,7 +6,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use std::sync::Arc;
 use std::time::Instant;
-use tollgate_http::metrics::{Histogram, Page};
+use tollgate_http::metrics::{Histogram, MetricsPage};
 
 /// The upper bounds of the buckets, in seconds. The last is [`super::REQUEST_DEADLINE`].
 const BUCKETS: &[&str] = &[
@@ -29,7 +29,7 @@ impl Default for Latency {
 }
 
 impl Latency {
-    pub(super) fn add_metrics(&self, page: &mut Page) {
+    pub(super) fn add_metrics(&self, page: &mut MetricsPage) {
         let kinds = [("read", &self.reads), ("change", &self.changes)];
         page.histograms(
             "tollgate_admin_request_duration_seconds",

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use tollgate_api::ledger::{LostWrittenOff, WriteOffLost};
 use tollgate_core::base::ids::Units;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Census, Change};
 use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Census, Change};
 
 /// The most accounts that one request writes off. The response says how many remain.
 const ACCOUNTS_MAX: usize = 256;

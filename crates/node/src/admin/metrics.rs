@@ -7,14 +7,14 @@ use axum::extract::State;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tollgate_http::metrics::Page;
+use tollgate_http::metrics::MetricsPage;
 
 fn load(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> Page {
-    let mut page = Page::default();
+pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> MetricsPage {
+    let mut page = MetricsPage::default();
     page.build_info();
     page.process().await;
     raft(&mut page, &state);
@@ -36,7 +36,7 @@ pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> Page {
     page
 }
 
-fn raft(page: &mut Page, state: &AdminState) {
+fn raft(page: &mut MetricsPage, state: &AdminState) {
     let standing = state.consensus.standing().borrow().clone();
     let applied = state.consensus.applied().borrow().unwrap_or(0);
     let transfer = state.consensus.transfer();
@@ -97,7 +97,7 @@ fn raft(page: &mut Page, state: &AdminState) {
     );
 }
 
-fn storage(page: &mut Page, state: &AdminState) {
+fn storage(page: &mut MetricsPage, state: &AdminState) {
     page.counter(
         "tollgate_log_syncs_total",
         "Times the log was synced to disk.",
@@ -125,7 +125,7 @@ fn storage(page: &mut Page, state: &AdminState) {
     }
 }
 
-fn ledger(page: &mut Page, state: &AdminState) {
+fn ledger(page: &mut MetricsPage, state: &AdminState) {
     let ledger = state.ledger.read();
     let sizes = ledger.sizes();
     let owners = || {
@@ -194,7 +194,7 @@ fn ledger(page: &mut Page, state: &AdminState) {
     );
 }
 
-fn issuer(page: &mut Page, state: &AdminState) {
+fn issuer(page: &mut MetricsPage, state: &AdminState) {
     let counts = &state.issuer_counts;
     page.counter(
         "tollgate_issuer_granted_units_total",
@@ -295,7 +295,7 @@ fn issuer(page: &mut Page, state: &AdminState) {
     );
 }
 
-fn service(page: &mut Page, service: &Service) {
+fn service(page: &mut MetricsPage, service: &Service) {
     let counts = &service.counts;
     page.counter(
         "tollgate_edge_contacts_total",

@@ -41,14 +41,14 @@ mod usage_totals;
 mod version;
 mod write_off;
 
-pub(crate) use billing::event_row;
 pub(crate) use latency::Latency;
 
 use crate::base::fatal::Fatal;
 use crate::base::pepper::Pepper;
+use crate::billing::ArchiveReader;
 use crate::cluster::coordinator::Coordinator;
 use crate::cluster::versions::Survey;
-use crate::issuer::IssuerCounts;
+use crate::issuer::IssuerMetrics;
 use crate::machine::SharedLedger;
 use crate::raft::RaftNode;
 use crate::raft::consensus::{Consensus, Proposer};
@@ -71,7 +71,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tollgate_core::base::ids::{NodeId, Revision};
 use tollgate_core::model::account::Name;
-use tollgate_http::{Accepted, Limits, Listener, Protocol};
+use tollgate_http::{AcceptedConnection, HttpProtocol, Listener, ListenerLimits};
 use tollgate_wire::quic::Endpoint;
 use tollgate_wire::tls::Tls;
 
@@ -108,7 +108,7 @@ pub const CONNECTION_LIFE: Duration = Duration::from_secs(60);
 /// The age at which a connection is closed whatever it is doing.
 const CONNECTION_AGE_MAX: Duration = CONNECTION_LIFE.saturating_add(REQUEST_DEADLINE);
 
-const LIMITS: Limits = Limits {
+const LIMITS: ListenerLimits = ListenerLimits {
     connections: CONNECTIONS_MAX,
     // A client that reads slowly is limited only by the age of its connection.
     idle_timeout: CONNECTION_AGE_MAX,
@@ -116,7 +116,7 @@ const LIMITS: Limits = Limits {
     drain_timeout: Duration::ZERO,
 };
 
-const PROTOCOL: Protocol = Protocol {
+const PROTOCOL: HttpProtocol = HttpProtocol {
     head_timeout: HEAD_DEADLINE,
     head_bytes_max: None,
     streams_max: STREAMS_MAX,
@@ -141,7 +141,7 @@ pub struct AdminState {
     pub(crate) proposer: Proposer,
     pub(crate) pepper: Pepper,
     pub(crate) serving: Serving,
-    pub(crate) issuer_counts: Arc<IssuerCounts>,
+    pub(crate) issuer_counts: Arc<IssuerMetrics>,
     pub(crate) store: Arc<Store>,
     pub(crate) data_dir: PathBuf,
     /// The members that the configuration names.
@@ -156,15 +156,19 @@ pub struct AdminState {
 }
 
 impl AdminState {
+    pub(crate) fn archive(&self) -> ArchiveReader<'_> {
+        ArchiveReader {
+            ledger: &self.ledger,
+            store: &self.store,
+        }
+    }
+
     /// Starts a survey of the cluster versions that other nodes support.
     pub(crate) fn survey(&self) -> Survey {
         let supported = self.ledger.read().supported_version();
         Survey::new(&self.endpoint, self.node, supported)
     }
 }
-
-/// The name under which [`AdminState`] was released.
-pub type View = AdminState;
 
 /// A TCP port that cannot be listened on.
 #[derive(Debug, thiserror::Error)]
@@ -232,7 +236,7 @@ pub async fn serve(listener: AdminListener, tls: Tls, state: Arc<AdminState>, fa
 /// Serves metrics and health checks over plain HTTP until the node stops.
 pub async fn serve_metrics(listener: AdminListener, state: Arc<AdminState>, fatal: Fatal) {
     let router = open_routes().fallback(unknown_path).with_state(state);
-    let handle = move |accepted: Accepted| speak(accepted.socket, router.clone());
+    let handle = move |accepted: AcceptedConnection| speak(accepted.socket, router.clone());
     listener.listener.run(handle, fatal.stopping()).await;
 }
 
@@ -300,7 +304,7 @@ async fn wrong_method(request: Request) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::fatal::Stop;
+    use crate::base::fatal::StopReason;
     use crate::machine::tests::new_customers;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
@@ -325,14 +329,14 @@ mod tests {
 
     /// A listener whose only slot is taken by a peer that sends `said` and then nothing.
     async fn full(said: &[u8]) -> (SocketAddr, Fatal, JoinHandle<()>, TcpStream) {
-        let limits = Limits {
+        let limits = ListenerLimits {
             connections: 1,
             ..LIMITS
         };
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), limits).unwrap();
         let (address, fatal) = (listener.address(), Fatal::default());
         let (taken, mut was_taken) = watch::channel(false);
-        let handle = move |accepted: Accepted| {
+        let handle = move |accepted: AcceptedConnection| {
             let taken = taken.clone();
             async move {
                 taken.send_replace(true);
@@ -374,7 +378,7 @@ mod tests {
     #[tokio::test]
     async fn a_full_listener_stops() {
         let (_address, fatal, serving, _silent) = full(b"PRI ").await;
-        fatal.stop(Stop::Asked);
+        fatal.stop(StopReason::Asked);
         soon("a full listener stops", serving).await.unwrap();
     }
 

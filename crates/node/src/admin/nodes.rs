@@ -11,10 +11,10 @@ use super::changes::{About, catch_up, judged, read, submit};
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use super::version;
-use crate::cluster::confirm;
 use crate::cluster::coordinator;
+use crate::issuer::confirmation::find;
 use crate::raft::ChangeError;
-use crate::raft::members::{Members, Refusal};
+use crate::raft::members::{MemberRefusal, Members};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Path, State};
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tollgate_api::cluster::{AddNode, NodeAdded, NodeDrained, NodeRemoved};
 use tollgate_api::common::ReasonOnly;
 use tollgate_core::base::ids::{NodeId, Slot};
-use tollgate_core::ledger::admin::{AdminCommand, Change};
+use tollgate_core::protocol::admin::{AdminCommand, Change};
 use tollgate_wire::address::{ADDRESS, is_address};
 
 /// How long the response waits for the new node to become a voter. With a large state, that may
@@ -196,7 +196,7 @@ async fn set_drained(
         } else if members.contains(node) {
             Ok(())
         } else {
-            Err(Refusal::NoMember(node))
+            Err(MemberRefusal::NoMember(node))
         };
         judged.map_err(refused)?;
     }
@@ -222,7 +222,7 @@ async fn slots_left(state: &AdminState, node: NodeId, deadline: Duration) -> usi
         let owns = |slot: &Slot| coordinator::owns(&ledger, node, *slot);
         Slot::all().filter(owns).count()
     };
-    let owns_none = confirm::find(state.consensus.applied(), || (owned() == 0).then_some(()));
+    let owns_none = find(state.consensus.applied(), || (owned() == 0).then_some(()));
     drop(tokio::time::timeout(deadline, owns_none).await);
     owned()
 }
@@ -269,9 +269,9 @@ fn is_repeated(state: &AdminState, command: &AdminCommand) -> bool {
     state.ledger.read().has_answered(command)
 }
 
-fn refused(refusal: Refusal) -> Problem {
+fn refused(refusal: MemberRefusal) -> Problem {
     match refusal {
-        Refusal::NoMember(node) => problem::not_found(format!("member {node}")),
+        MemberRefusal::NoMember(node) => problem::not_found(format!("member {node}")),
         refusal => problem::members(&refusal),
     }
 }

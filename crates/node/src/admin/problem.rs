@@ -1,12 +1,12 @@
 //! The error responses of the admin API. Each says what was found, what was expected and what to
 //! do.
 
-use crate::raft::members::Refusal;
+use crate::raft::members::MemberRefusal;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use std::time::Duration;
 use tollgate_core::base::ids::{NodeId, Revision, Units};
-use tollgate_core::catalog;
+use tollgate_core::model;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::quota::issuer::Holdings;
 use tollgate_wire::identity::{PeerIdentity, Role};
@@ -33,7 +33,7 @@ pub(super) fn field(field: &str, found: &str, expected: &str) -> Problem {
 }
 
 /// The change breaks the rules of the catalog. All violations are listed at once.
-pub(super) fn invalid(problems: &[catalog::Problem]) -> Problem {
+pub(super) fn invalid(problems: &[model::problem::Problem]) -> Problem {
     let detail = match problems {
         [one] => one.to_string(),
         more => format!("{} problems; nothing was changed", more.len()),
@@ -177,7 +177,7 @@ pub(super) fn misdirected(node: NodeId, why: &str) -> Problem {
 }
 
 /// The membership change is not allowed, and nothing was changed.
-pub(super) fn members(refusal: &Refusal) -> Problem {
+pub(super) fn members(refusal: &MemberRefusal) -> Problem {
     let detail = refusal.to_string();
     let title = "The membership cannot be changed";
     Problem::new(StatusCode::CONFLICT, "/problems/members", title, detail)

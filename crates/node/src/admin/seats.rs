@@ -15,10 +15,10 @@ use tollgate_api::ledger::{self as api, SeatChange, SeatChanged, SeatPage};
 use tollgate_core::base::ids::Revision;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::Change;
-use tollgate_core::ledger::seats::Seat;
+use tollgate_core::ledger::tables::seats::Seat;
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::subject;
+use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::seats::SeatId;
 
 /// List the seats that are taken

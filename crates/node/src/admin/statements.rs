@@ -8,7 +8,7 @@ use super::problem::{self, Problem};
 use super::roles::{self, Caller};
 use super::routes::Routes;
 use super::{AdminState, version};
-use crate::billing::{self, ArchiveError, views};
+use crate::billing::{ArchiveError, views};
 use axum::body::Body;
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -108,7 +108,7 @@ impl History {
             return Ok(self.drafts.pop());
         }
         let number = self.closed;
-        let statement = billing::statement(state, number).await?;
+        let statement = state.archive().statement(number).await?;
         self.closed = statement.as_ref().map_or(0, |statement| statement.previous);
         Ok(statement.map(|statement| views::closed(number, &statement, self.with_json)))
     }

@@ -94,7 +94,7 @@ pub(super) async fn status(State(state): State<Arc<AdminState>>) -> Json<NodeSta
     })
 }
 
-fn role(standing: &crate::raft::consensus::Standing, node: NodeId) -> &'static str {
+fn role(standing: &crate::raft::consensus::RaftStatus, node: NodeId) -> &'static str {
     if standing.is_leader {
         "leader"
     } else if standing.voters.contains(&node) {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tollgate_api::traffic::{EdgeList, EdgeSession, Traffic};
 use tollgate_core::base::ids::SessionId;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::sessions::Session;
+use tollgate_core::ledger::tables::sessions::Session;
 use utoipa_axum::routes;
 
 /// The routes of this module, all of which only read.

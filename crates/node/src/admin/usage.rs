@@ -8,7 +8,7 @@ use super::problem::{self, Problem};
 use super::roles::{self, Caller};
 use super::routes::Routes;
 use super::statements::{change, require_billing};
-use crate::billing::{self, views::HOUR_MS};
+use crate::billing::views::HOUR_MS;
 use axum::body::Body;
 use axum::extract::{Extension, Query, State};
 use axum::http::HeaderMap;
@@ -24,8 +24,8 @@ use tollgate_api::usage::{
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::Catalog;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::period::Period;
-use tollgate_core::ledger::usage::{USAGE_HOURLY_HOURS, USAGE_RETENTION_HOURS};
+use tollgate_core::ledger::accounts::period::Period;
+use tollgate_core::ledger::accounts::usage::{USAGE_HOURLY_HOURS, USAGE_RETENTION_HOURS};
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::protocol::billing::BillingChange;
 use utoipa::IntoParams;
@@ -226,7 +226,10 @@ async fn list_usage_records(
             && hours.contains(&(record.time_ms / HOUR_MS))
     };
     let after = query.after.unwrap_or(0).max(first.saturating_sub(1));
-    let (records, last) = billing::matching_usage_after(&state, after, limit, is_wanted).await?;
+    let (records, last) = state
+        .archive()
+        .matching_usage_after(after, limit, is_wanted)
+        .await?;
     Ok(Json(UsageRecordPage {
         records: records.into_iter().map(|(_, record)| record).collect(),
         warnings,

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, ByLicense, Paging};
 use tollgate_api::ledger::{UsagePeriod, UsageTotal, UsageTotalPage};
-use tollgate_core::ledger::period::Period;
-use tollgate_core::ledger::records::UsageKey;
+use tollgate_core::ledger::accounts::period::Period;
+use tollgate_core::ledger::accounts::usage::UsageKey;
 use tollgate_core::model::account::{Environment, Name};
 
 /// Licenses whose usage is looked at for one page.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tollgate_api::cluster::Upgraded;
 use tollgate_api::common::ReasonOnly;
 use tollgate_core::base::ids::NodeId;
-use tollgate_core::ledger::admin::Change;
+use tollgate_core::protocol::admin::Change;
 
 /// Raise the cluster version
 ///

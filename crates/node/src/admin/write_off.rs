@@ -23,8 +23,9 @@ use tokio::sync::oneshot;
 use tollgate_api::ledger::{WriteOff, WrittenOff};
 use tollgate_core::base::ids::{Epoch, Units};
 use tollgate_core::ledger::accounts::Row;
-use tollgate_core::ledger::admin::{self, AdminReply, Census, Change};
+use tollgate_core::ledger::admin;
 use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::admin::{AdminReply, Census, Change};
 use tollgate_core::quota::issuer::Holdings;
 
 /// How long connected edges may take to say what they hold.

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 /// Why a node stops.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum StopReason {
     /// It was asked to.
     Asked,
     /// Storage refused a write.
@@ -78,7 +78,7 @@ pub(crate) async fn or_report(
 /// A node's stop signal, with the reason for stopping. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Fatal {
-    reason: Arc<watch::Sender<Option<Stop>>>,
+    reason: Arc<watch::Sender<Option<StopReason>>>,
 }
 
 impl Default for Fatal {
@@ -92,12 +92,12 @@ impl Default for Fatal {
 impl Fatal {
     /// Storage refused a write: the node must not go on.
     pub fn report_storage(&self, words: impl Into<String>) {
-        self.stop(Stop::Storage(words.into()));
+        self.stop(StopReason::Storage(words.into()));
     }
 
     /// Stops the node, with a message for the operator.
     pub fn report(&self, words: impl Into<String>) {
-        self.stop(Stop::Fatal(words.into()));
+        self.stop(StopReason::Fatal(words.into()));
     }
 
     /// Runs a part of the node; it stops where that panics.
@@ -106,7 +106,7 @@ impl Fatal {
     }
 
     /// The node is to stop.
-    pub fn stop(&self, stop: Stop) {
+    pub fn stop(&self, stop: StopReason) {
         self.reason.send_if_modified(|reason| {
             let first = reason.is_none();
             reason.get_or_insert(stop);
@@ -120,10 +120,10 @@ impl Fatal {
     }
 
     /// Waits until the node stops, and says why.
-    pub async fn reason(&self) -> Stop {
+    pub async fn reason(&self) -> StopReason {
         let mut reason = self.reason.subscribe();
         match reason.wait_for(Option::is_some).await {
-            Ok(stop) => stop.clone().unwrap_or(Stop::Asked),
+            Ok(stop) => stop.clone().unwrap_or(StopReason::Asked),
             Err(_) => unreachable!("the sender lives as long as self"),
         }
     }

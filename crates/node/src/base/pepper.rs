@@ -12,7 +12,7 @@ use std::fmt;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use tollgate_core::catalog::{PepperId, SecretMac};
+use tollgate_core::model::catalog::{PepperId, SecretMac};
 
 /// Fewest bytes of a pepper file.
 pub const PEPPER_BYTES_MIN: usize = 32;

@@ -5,9 +5,10 @@
 
 pub(crate) mod views;
 
-use crate::admin::AdminState;
-use crate::storage::{RECORD_BYTES_MAX, StoreError};
+use crate::machine::SharedLedger;
+use crate::storage::{RECORD_BYTES_MAX, Store, StoreError};
 use std::ops::Range;
+use std::sync::Arc;
 use tollgate_api::usage::UsageRecord;
 use tollgate_core::ledger::billing::archive::ArchiveEntry;
 use tollgate_core::ledger::billing::statement::Statement;
@@ -42,43 +43,120 @@ pub(crate) enum ArchiveError {
     Interrupted(#[from] tokio::task::JoinError),
 }
 
-/// Reads the entries with some numbers. Those that the archive does not have are left out.
-async fn entries(
-    state: &AdminState,
-    numbers: Range<u64>,
-) -> Result<Vec<(u64, ArchiveEntry)>, ArchiveError> {
-    let (mut stored, mut recent) = (Vec::new(), Vec::new());
-    {
-        let ledger = state.ledger.read();
-        let end = numbers.end.min(ledger.archive_newest().saturating_add(1));
-        for number in numbers.start.max(ledger.archive_oldest())..end {
-            match ledger.recent_archive_entry(number) {
-                Some(entry) => recent.push((number, entry.clone())),
-                None => stored.push(number),
+/// The two places that hold the archive's entries.
+#[derive(Clone, Copy)]
+pub(crate) struct ArchiveReader<'a> {
+    pub(crate) ledger: &'a SharedLedger,
+    pub(crate) store: &'a Arc<Store>,
+}
+
+impl ArchiveReader<'_> {
+    /// Reads the entries with some numbers. Those that the archive does not have are left out.
+    async fn entries(self, numbers: Range<u64>) -> Result<Vec<(u64, ArchiveEntry)>, ArchiveError> {
+        let (mut stored, mut recent) = (Vec::new(), Vec::new());
+        {
+            let ledger = self.ledger.read();
+            let end = numbers.end.min(ledger.archive_newest().saturating_add(1));
+            for number in numbers.start.max(ledger.archive_oldest())..end {
+                match ledger.recent_archive_entry(number) {
+                    Some(entry) => recent.push((number, entry.clone())),
+                    None => stored.push(number),
+                }
             }
         }
-    }
-    let encode = |number: &u64| {
-        let key = RecordKey::from(BillingKey::Archive(*number));
-        codec::encode(&key).map_err(|_| ArchiveError::Damaged(*number))
-    };
-    let keys: Vec<_> = stored.iter().map(encode).collect::<Result<_, _>>()?;
-    let store = state.store.clone();
-    let contents = tokio::task::spawn_blocking(move || store.state_records(&keys)).await??;
-    let oldest = state.ledger.read().archive_oldest();
-    let mut found = Vec::new();
-    for (number, content) in stored.into_iter().zip(contents) {
-        match content {
-            Some(content) => {
-                let entry = decode(&content).ok_or(ArchiveError::Damaged(number))?;
-                found.push((number, entry));
+        let encode = |number: &u64| {
+            let key = RecordKey::from(BillingKey::Archive(*number));
+            codec::encode(&key).map_err(|_| ArchiveError::Damaged(*number))
+        };
+        let keys: Vec<_> = stored.iter().map(encode).collect::<Result<_, _>>()?;
+        let store = self.store.clone();
+        let contents = tokio::task::spawn_blocking(move || store.state_records(&keys)).await??;
+        let oldest = self.ledger.read().archive_oldest();
+        let mut found = Vec::new();
+        for (number, content) in stored.into_iter().zip(contents) {
+            match content {
+                Some(content) => {
+                    let entry = decode(&content).ok_or(ArchiveError::Damaged(number))?;
+                    found.push((number, entry));
+                }
+                None if number < oldest => {}
+                None => return Err(ArchiveError::Missing(number)),
             }
-            None if number < oldest => {}
-            None => return Err(ArchiveError::Missing(number)),
         }
+        found.append(&mut recent);
+        Ok(found)
     }
-    found.append(&mut recent);
-    Ok(found)
+
+    /// Reads up to `limit` usage records after a number, of live and of test keys. It also returns the
+    /// last number that it examined, which is where the next call goes on.
+    pub(crate) async fn usage_after(
+        self,
+        after: u64,
+        limit: usize,
+    ) -> Result<(Vec<(u64, UsageRecord)>, u64), ArchiveError> {
+        self.matching_usage_after(after, limit, |_| true).await
+    }
+
+    /// Like [`Self::usage_after`], but returns only the records that are wanted.
+    pub(crate) async fn matching_usage_after(
+        self,
+        after: u64,
+        limit: usize,
+        is_wanted: impl Fn(&UsageRecord) -> bool,
+    ) -> Result<(Vec<(u64, UsageRecord)>, u64), ArchiveError> {
+        let (mut last, newest) = {
+            let ledger = self.ledger.read();
+            let deleted = ledger.archive_oldest().saturating_sub(1);
+            (after.max(deleted), ledger.archive_newest())
+        };
+        let stop = newest.min(last.saturating_add(EXAMINED_MAX));
+        let mut records = Vec::new();
+        while last < stop && records.len() < limit {
+            let through = stop.min(last.saturating_add(READ_AT_ONCE));
+            for (number, entry) in self.entries(last + 1..through + 1).await? {
+                let ArchiveEntry::Usage(record) = entry else {
+                    continue;
+                };
+                let record = views::usage_record(number, &record);
+                if is_wanted(&record) {
+                    records.push((number, record));
+                }
+                if records.len() == limit {
+                    return Ok((records, number));
+                }
+            }
+            last = through;
+        }
+        Ok((records, last))
+    }
+
+    /// Reads the closed statement with a number. Returns `None` for 0, and for a statement that is past
+    /// the retention.
+    pub(crate) async fn statement(self, number: u64) -> Result<Option<Statement>, ArchiveError> {
+        let next = number.saturating_add(1);
+        let (mut statement, more) = match self.entries(number..next).await?.pop() {
+            None => return Ok(None),
+            Some((_, ArchiveEntry::Statement { statement, more }))
+                if statement.previous < number =>
+            {
+                (statement, more)
+            }
+            Some(_) => return Err(ArchiveError::Damaged(number)),
+        };
+        if more > 0 {
+            let rest = self.entries(next..next.saturating_add(more)).await?;
+            if (rest.len() as u64) < more {
+                return Ok(None);
+            }
+            for (number, entry) in rest {
+                let ArchiveEntry::Lines(lines) = entry else {
+                    return Err(ArchiveError::Damaged(number));
+                };
+                statement.lines.extend(lines);
+            }
+        }
+        Ok(Some(statement))
+    }
 }
 
 fn decode(content: &[u8]) -> Option<ArchiveEntry> {
@@ -89,76 +167,4 @@ fn decode(content: &[u8]) -> Option<ArchiveEntry> {
         BillingRecord::Archive(entry) => Some(*entry),
         _ => None,
     }
-}
-
-/// Reads up to `limit` usage records after a number, of live and of test keys. It also returns the
-/// last number that it examined, which is where the next call goes on.
-pub(crate) async fn usage_after(
-    state: &AdminState,
-    after: u64,
-    limit: usize,
-) -> Result<(Vec<(u64, UsageRecord)>, u64), ArchiveError> {
-    matching_usage_after(state, after, limit, |_| true).await
-}
-
-/// Like [`usage_after`], but returns only the records that are wanted.
-pub(crate) async fn matching_usage_after(
-    state: &AdminState,
-    after: u64,
-    limit: usize,
-    is_wanted: impl Fn(&UsageRecord) -> bool,
-) -> Result<(Vec<(u64, UsageRecord)>, u64), ArchiveError> {
-    let (mut last, newest) = {
-        let ledger = state.ledger.read();
-        let deleted = ledger.archive_oldest().saturating_sub(1);
-        (after.max(deleted), ledger.archive_newest())
-    };
-    let stop = newest.min(last.saturating_add(EXAMINED_MAX));
-    let mut records = Vec::new();
-    while last < stop && records.len() < limit {
-        let through = stop.min(last.saturating_add(READ_AT_ONCE));
-        for (number, entry) in entries(state, last + 1..through + 1).await? {
-            let ArchiveEntry::Usage(record) = entry else {
-                continue;
-            };
-            let record = views::usage_record(number, &record);
-            if is_wanted(&record) {
-                records.push((number, record));
-            }
-            if records.len() == limit {
-                return Ok((records, number));
-            }
-        }
-        last = through;
-    }
-    Ok((records, last))
-}
-
-/// Reads the closed statement with a number. Returns `None` for 0, and for a statement that is past
-/// the retention.
-pub(crate) async fn statement(
-    state: &AdminState,
-    number: u64,
-) -> Result<Option<Statement>, ArchiveError> {
-    let next = number.saturating_add(1);
-    let (mut statement, more) = match entries(state, number..next).await?.pop() {
-        None => return Ok(None),
-        Some((_, ArchiveEntry::Statement { statement, more })) if statement.previous < number => {
-            (statement, more)
-        }
-        Some(_) => return Err(ArchiveError::Damaged(number)),
-    };
-    if more > 0 {
-        let rest = entries(state, next..next.saturating_add(more)).await?;
-        if (rest.len() as u64) < more {
-            return Ok(None);
-        }
-        for (number, entry) in rest {
-            let ArchiveEntry::Lines(lines) = entry else {
-                return Err(ArchiveError::Damaged(number));
-            };
-            statement.lines.extend(lines);
-        }
-    }
-    Ok(Some(statement))
 }

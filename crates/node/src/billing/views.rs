@@ -1,13 +1,16 @@
-//! Converts the ledger's usage records and statements into the types of the admin API.
+//! Converts the ledger's usage records, statements and events into the types of the admin API.
 
-use tollgate_api::statements as api;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use tollgate_api::usage::UsageRecord;
+use tollgate_api::{ledger, statements as api};
 use tollgate_core::base::hex;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::billing::sealing;
 use tollgate_core::ledger::billing::split::MeterUsage;
 use tollgate_core::ledger::billing::statement::{Correction, Line, Statement};
-use tollgate_core::model::account::Name;
+use tollgate_core::ledger::tables::events::Event;
+use tollgate_core::model::account::{AccountId, Name};
 use tollgate_core::protocol::billing::Part;
 
 /// The milliseconds of an hour.
@@ -131,5 +134,30 @@ fn correction(statement: &Name, correction: &Correction) -> api::Adjustment {
         reason: correction.reason.to_string(),
         by: Some(correction.by.to_string()),
         time_ms: Some(correction.time.0),
+    }
+}
+
+/// An event as `GET /events` and webhooks show it.
+pub(crate) fn event_row(number: u64, Event { time, kind }: &Event) -> ledger::Event {
+    // The API has no types for the details, which differ for each kind of event.
+    let mut details = match json!(kind) {
+        Value::Object(fields) => BTreeMap::from_iter(fields),
+        _ => BTreeMap::new(),
+    };
+    if let Some(parts) = kind.account().map(AccountId::parts) {
+        let owner = [
+            ("environment", json!(parts.environment)),
+            ("customer", json!(parts.customer)),
+            ("license", json!(parts.license)),
+            ("limit", json!(parts.limit)),
+        ];
+        details.extend(owner.map(|(field, value)| (field.to_owned(), value)));
+    }
+    let kind = details.remove("type").unwrap_or_default();
+    ledger::Event {
+        number,
+        time_ms: time.0,
+        kind: kind.as_str().unwrap_or_default().to_owned(),
+        details,
     }
 }

@@ -11,11 +11,12 @@
 
 use crate::base::clock;
 use crate::base::fatal::Fatal;
-use crate::cluster::digest_check::{self, Answer, Process, Question, Verdict};
+use crate::cluster::digest_check::{self, DigestAnswer, DigestQuestion, DigestVerdict, ProcessId};
 use crate::issuer::Input;
+use crate::issuer::confirmation::Confirmation;
 use crate::issuer::handover::Handover;
 use crate::machine::{AlarmCounts, SharedLedger};
-use crate::raft::consensus::{ConfirmError, Consensus, Standing};
+use crate::raft::consensus::{ConfirmError, Consensus, RaftStatus};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -23,8 +24,6 @@ use tollgate_core::base::ids::Boot;
 use tollgate_core::base::time::{Mono, Received, Sent};
 use tollgate_core::shares::drift::{DriftCheck, Marks, Stood};
 use tollgate_wire::codec;
-
-pub use crate::issuer::confirmation::{Confirmation, find};
 
 /// Between two questions.
 pub const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,7 +36,7 @@ const ANSWER_BUDGET: usize = codec::budget(digest_check::BYTES_MAX);
 /// This node's monotonic clock beside that of the leader which answered last.
 #[derive(Default)]
 struct Clocks {
-    leader: Option<Process>,
+    leader: Option<ProcessId>,
     drift: DriftCheck,
     stood: Option<Stood>,
 }
@@ -45,7 +44,7 @@ struct Clocks {
 impl Clocks {
     /// Returns which clock stood still since the previous response, if any. Consecutive responses
     /// with the same result raise only one alarm.
-    fn compare(&mut self, leader: Process, marks: Marks, alarms: &AlarmCounts) -> Option<Stood> {
+    fn compare(&mut self, leader: ProcessId, marks: Marks, alarms: &AlarmCounts) -> Option<Stood> {
         if self.leader.replace(leader) != Some(leader) {
             self.drift = DriftCheck::default();
         }
@@ -96,7 +95,7 @@ pub async fn catch_up(consensus: &dyn Consensus) -> Result<(), ConfirmError> {
 /// The index up to which a replica is current, proved after this was called.
 async fn read_index(consensus: &dyn Consensus) -> Result<u64, ConfirmError> {
     // Boot 0 keeps the request from counting as a sign of life.
-    let question = Question {
+    let question = DigestQuestion {
         boot: Boot(0),
         wall: clock::wall(),
         digest: None,
@@ -133,7 +132,7 @@ pub async fn run(
             point.and_then(|index| ledger.read().digest_at(index).map(|digest| (index, digest)));
         let question = {
             let given_up = given_up.borrow_and_update();
-            Question {
+            DigestQuestion {
                 boot,
                 wall: clock::wall(),
                 digest,
@@ -142,7 +141,7 @@ pub async fn run(
             }
         };
         let leader = standing.borrow_and_update().leader;
-        let moved = |standing: &Standing| standing.leader != leader && standing.leader.is_some();
+        let moved = |standing: &RaftStatus| standing.leader != leader && standing.leader.is_some();
         if let Ok(bytes) = codec::encode(&question) {
             let sent = Sent(clock::mono());
             let asked = tokio::time::timeout(CONFIRM_DEADLINE, consensus.confirm(bytes));
@@ -159,9 +158,9 @@ pub async fn run(
                 Ok(Ok(confirmed)) => {
                     let received = Received(clock::mono());
                     confirmation.note(sent, confirmed.read_index);
-                    match codec::decode::<Answer, ANSWER_BUDGET>(&confirmed.answer) {
-                        Ok(Answer {
-                            verdict: Verdict::Diverged(diverged),
+                    match codec::decode::<DigestAnswer, ANSWER_BUDGET>(&confirmed.answer) {
+                        Ok(DigestAnswer {
+                            verdict: DigestVerdict::Diverged(diverged),
                             ..
                         }) => {
                             fatal.report(diverged.to_string());
@@ -212,6 +211,7 @@ pub async fn run(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::issuer::confirmation::find;
     use crate::raft::consensus::{Confirmed, ProposeError};
     use futures::future::BoxFuture;
     use std::collections::VecDeque;
@@ -256,8 +256,8 @@ pub(crate) mod tests {
             let none = || ConfirmError("no leader is known".to_owned());
             Box::pin(std::future::ready(confirmed.ok_or_else(none)))
         }
-        fn standing(&self) -> watch::Receiver<Standing> {
-            watch::channel(Standing::default()).1
+        fn standing(&self) -> watch::Receiver<RaftStatus> {
+            watch::channel(RaftStatus::default()).1
         }
         fn applied(&self) -> watch::Receiver<Option<u64>> {
             self.1.clone()
@@ -285,7 +285,7 @@ pub(crate) mod tests {
 
     /// Leaders that answer in turn: which, and how many ms its clock is ahead of this machine's.
     /// Then none does.
-    struct Scripted(Mutex<VecDeque<(u64, u64)>>, watch::Sender<Standing>);
+    struct Scripted(Mutex<VecDeque<(u64, u64)>>, watch::Sender<RaftStatus>);
 
     impl Consensus for Scripted {
         fn propose(&self, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
@@ -298,9 +298,9 @@ pub(crate) mod tests {
             // Paused time does not move the node's clock, and questions of one millisecond are not
             // compared.
             std::thread::sleep(Duration::from_millis(1));
-            let answer = Answer {
+            let answer = DigestAnswer {
                 point: None,
-                verdict: Verdict::Same,
+                verdict: DigestVerdict::Same,
                 time: LedgerTime(0),
                 release: Vec::new(),
                 leader: (NodeId(leader), LedgerTime(0)),
@@ -309,7 +309,7 @@ pub(crate) mod tests {
             let (read_index, answer) = (1, codec::encode(&answer).unwrap());
             Box::pin(std::future::ready(Ok(Confirmed { read_index, answer })))
         }
-        fn standing(&self) -> watch::Receiver<Standing> {
+        fn standing(&self) -> watch::Receiver<RaftStatus> {
             self.1.subscribe()
         }
         fn applied(&self) -> watch::Receiver<Option<u64>> {

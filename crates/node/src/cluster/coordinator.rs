@@ -9,10 +9,12 @@
 
 use crate::base::clock;
 use crate::base::fatal::Fatal;
-use crate::cluster::digest_check::{self, Answer, DigestCheck, Question, Verdict};
+use crate::cluster::digest_check::{
+    self, DigestAnswer, DigestCheck, DigestQuestion, DigestVerdict,
+};
 use crate::cluster::failure_detector::{FailureDetector, SILENCE_MS};
 use crate::machine::SharedLedger;
-use crate::raft::consensus::{Consensus, PROPOSE_DEADLINE, Proposer, Standing};
+use crate::raft::consensus::{Consensus, PROPOSE_DEADLINE, Proposer, RaftStatus};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tollgate_core::base::ids::{Boot, NodeId, Slot};
 use tollgate_core::base::time::{LedgerTime, Mono, Received};
-use tollgate_core::cluster::guarded_clock::{self, GuardedClock, Reading};
+use tollgate_core::cluster::guarded_clock::{self, ClockReading, GuardedClock};
 use tollgate_core::cluster::placement::{self, Released};
 use tollgate_core::ledger::Ledger;
 use tollgate_core::protocol::command::{Assign, AssignReply, Command, Reply};
@@ -64,17 +66,17 @@ const QUESTION_BUDGET: usize = codec::budget(digest_check::BYTES_MAX);
 /// Performs the leader's duties: failure detection, slot assignment, time and digest checks.
 pub struct Coordinator {
     node: NodeId,
-    /// See [`digest_check::Process`].
+    /// See [`digest_check::ProcessId`].
     begun: LedgerTime,
     ledger: SharedLedger,
     fatal: Fatal,
-    state: Mutex<State>,
+    state: Mutex<CoordinatorState>,
 }
 
 /// The name under which [`Coordinator`] was released.
 pub type Overseer = Coordinator;
 
-struct State {
+struct CoordinatorState {
     term: Option<u64>,
     /// The leader before the one that stands.
     leaders: (Option<NodeId>, Option<NodeId>),
@@ -132,7 +134,7 @@ impl Coordinator {
     #[must_use]
     pub fn new(node: NodeId, ledger: SharedLedger, fatal: Fatal) -> Self {
         let clock = GuardedClock::new(node, ledger.read().time(), clock::mono());
-        let state = State {
+        let state = CoordinatorState {
             term: None,
             leaders: (None, None),
             detector: None,
@@ -160,7 +162,7 @@ impl Coordinator {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CoordinatorState> {
         // Each change under the lock is complete in itself.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -168,13 +170,13 @@ impl Coordinator {
     /// The leader's side of a confirmation: see [`crate::raft::consensus::OnConfirm`].
     pub fn handle_question(&self, from: NodeId, question: &[u8]) -> Vec<u8> {
         let at = Received(clock::mono());
-        let answer = match codec::decode::<Question, QUESTION_BUDGET>(question) {
+        let answer = match codec::decode::<DigestQuestion, QUESTION_BUDGET>(question) {
             Ok(question) => self.take_question(at, from, question),
             Err(error) => {
                 tracing::warn!(%from, %error, "cannot decode a confirmation request");
-                Answer {
+                DigestAnswer {
                     point: None,
-                    verdict: Verdict::Same,
+                    verdict: DigestVerdict::Same,
                     time: self.ledger_time(),
                     release: Vec::new(),
                     leader: (self.node, self.begun),
@@ -185,7 +187,7 @@ impl Coordinator {
         codec::encode(&answer).unwrap_or_default()
     }
 
-    fn take_question(&self, at: Received, from: NodeId, question: Question) -> Answer {
+    fn take_question(&self, at: Received, from: NodeId, question: DigestQuestion) -> DigestAnswer {
         let mut state = self.state();
         if question.boot != Boot(0) {
             state.heard.insert(from, (question.boot, at.0));
@@ -203,14 +205,14 @@ impl Coordinator {
             state.digests.take(from, digest);
         }
         let verdict = state.digests.verdict(from, &state.voters);
-        let State {
+        let CoordinatorState {
             digests,
             clock: guarded,
             voters,
             surplus,
             ..
         } = &mut *state;
-        Answer {
+        DigestAnswer {
             point: digests.point(),
             leader: (self.node, self.begun),
             received_mark: at.0.0,
@@ -225,7 +227,7 @@ impl Coordinator {
     #[must_use]
     pub fn ledger_time(&self) -> LedgerTime {
         let mut state = self.state();
-        let State { clock, voters, .. } = &mut *state;
+        let CoordinatorState { clock, voters, .. } = &mut *state;
         clock.read(clock::mono(), clock::wall(), voters).time
     }
 
@@ -275,10 +277,10 @@ impl Coordinator {
     }
 
     /// What is to be proposed now.
-    fn look(&self, now: Mono, standing: &Standing, may_propose: bool) -> Vec<Command> {
+    fn look(&self, now: Mono, standing: &RaftStatus, may_propose: bool) -> Vec<Command> {
         let ledger = self.ledger.read();
         let mut state = self.state();
-        let State { leaders, .. } = &mut *state;
+        let CoordinatorState { leaders, .. } = &mut *state;
         if standing.leader.is_some() && standing.leader != leaders.1 {
             *leaders = (leaders.1, standing.leader);
         }
@@ -328,7 +330,13 @@ impl Coordinator {
         due
     }
 
-    fn begin_to_lead(&self, now: Mono, state: &mut State, standing: &Standing, ledger: &Ledger) {
+    fn begin_to_lead(
+        &self,
+        now: Mono,
+        state: &mut CoordinatorState,
+        standing: &RaftStatus,
+        ledger: &Ledger,
+    ) {
         let predecessor = state.leaders.0.filter(|node| *node != self.node);
         let mut detector = FailureDetector::new(now, predecessor, ledger, &standing.voters);
         for (node, (boot, at)) in &state.heard {
@@ -349,9 +357,9 @@ impl Coordinator {
 
     /// Logs once when a node's clock deviates from the majority's, and when no majority agrees. If
     /// no majority is heard from at all, the nodes are down and their clocks are not reported.
-    fn look_at_clocks(&self, now: Mono, state: &mut State) {
-        let State { clock, voters, .. } = &mut *state;
-        let Reading {
+    fn look_at_clocks(&self, now: Mono, state: &mut CoordinatorState) {
+        let CoordinatorState { clock, voters, .. } = &mut *state;
+        let ClockReading {
             agreed,
             heard,
             deviating,
@@ -392,8 +400,8 @@ impl Coordinator {
     }
 
     /// Names the next point of agreement, and looks at the own digest.
-    fn compare(&self, now: Mono, state: &mut State, newest: Option<(u64, u128)>) {
-        if let Verdict::Diverged(diverged) = state.digests.verdict(self.node, &state.voters) {
+    fn compare(&self, now: Mono, state: &mut CoordinatorState, newest: Option<(u64, u128)>) {
+        if let DigestVerdict::Diverged(diverged) = state.digests.verdict(self.node, &state.voters) {
             self.fatal.report(diverged.to_string());
         }
         if let Some(newest) = newest
@@ -422,7 +430,12 @@ impl Coordinator {
 
 /// Gives a node that has returned its share of the slots, after a delay in case it fails again. A
 /// node that is drained or about to be removed gets none, however the other members change.
-fn look_for_surplus(now: Mono, state: &mut State, live: &BTreeMap<NodeId, Boot>, ledger: &Ledger) {
+fn look_for_surplus(
+    now: Mono,
+    state: &mut CoordinatorState,
+    live: &BTreeMap<NodeId, Boot>,
+    ledger: &Ledger,
+) {
     if let Some((node, since)) = state.retiring
         && now.since_ms(since) < RETIRE_MS
     {
@@ -452,8 +465,8 @@ pub fn owns(ledger: &Ledger, node: NodeId, slot: Slot) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::batch::Batch;
     use crate::raft::consensus::{ConfirmError, Confirmed, ProposeError};
+    use crate::raft_types::batch::Batch;
     use futures::future::BoxFuture;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::sync::watch;
@@ -463,7 +476,7 @@ mod tests {
     /// A log that answers nothing; counts the proposals that wait for it.
     struct Stuck {
         waiting: AtomicUsize,
-        standing: watch::Sender<Standing>,
+        standing: watch::Sender<RaftStatus>,
     }
 
     impl Consensus for Stuck {
@@ -474,7 +487,7 @@ mod tests {
         fn confirm(&self, _: Vec<u8>) -> BoxFuture<'_, Result<Confirmed, ConfirmError>> {
             Box::pin(std::future::pending())
         }
-        fn standing(&self) -> watch::Receiver<Standing> {
+        fn standing(&self) -> watch::Receiver<RaftStatus> {
             self.standing.subscribe()
         }
         fn applied(&self) -> watch::Receiver<Option<u64>> {
@@ -483,7 +496,7 @@ mod tests {
     }
 
     fn question(boot: u64) -> Vec<u8> {
-        let question = Question {
+        let question = DigestQuestion {
             boot: Boot(boot),
             wall: clock::wall(),
             digest: None,
@@ -513,12 +526,12 @@ mod tests {
     fn voters_that_are_lost_are_no_alarm_of_clocks_and_clocks_that_disagree_are() {
         let ledger = SharedLedger::new(Incarnation(1));
         let coordinator = Coordinator::new(NodeId(1), ledger.clone(), Fatal::default());
-        let leads = Standing {
+        let leads = RaftStatus {
             term: 1,
             leader: Some(NodeId(1)),
             is_leader: true,
             voters: [1, 2, 3].map(NodeId).into(),
-            ..Standing::default()
+            ..RaftStatus::default()
         };
         let alarms = || {
             let mut all = ledger.alarms().all();
@@ -557,12 +570,12 @@ mod tests {
         ledger.machine().write().unwrap().apply(1, &batch);
         let fatal = Fatal::default();
         let coordinator = Arc::new(Coordinator::new(NodeId(1), ledger, fatal.clone()));
-        let leads = Standing {
+        let leads = RaftStatus {
             term: 1,
             leader: Some(NodeId(1)),
             is_leader: true,
             voters: [NodeId(1)].into(),
-            ..Standing::default()
+            ..RaftStatus::default()
         };
         let stuck = Arc::new(Stuck {
             waiting: AtomicUsize::new(0),
@@ -584,7 +597,7 @@ mod tests {
         tokio::time::timeout(PROPOSE_DEADLINE, asked_twice)
             .await
             .expect("the leader proposes again while the first proposal waits");
-        fatal.stop(crate::base::fatal::Stop::Asked);
+        fatal.stop(crate::base::fatal::StopReason::Asked);
         run.await.unwrap();
     }
 }

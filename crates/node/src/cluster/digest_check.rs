@@ -17,7 +17,7 @@ pub const BYTES_MAX: usize = 1024 + 3 * SLOTS as usize;
 
 /// What a node sends with each confirmation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {
+pub struct DigestQuestion {
     /// Its boot; 0 before the ledger numbered it.
     pub boot: Boot,
     /// Its wall clock.
@@ -32,21 +32,21 @@ pub struct Question {
 
 /// Identifies a process by its node and the wall clock at its start. A boot number would not do,
 /// because a node can lead before it has one.
-pub type Process = (NodeId, LedgerTime);
+pub type ProcessId = (NodeId, LedgerTime);
 
 /// What the leader answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct DigestAnswer {
     /// The index whose digest the next question is to carry.
     pub point: Option<u64>,
     /// What became of the digest.
-    pub verdict: Verdict,
+    pub verdict: DigestVerdict,
     /// The leader's guarded clock: what an entry would be stamped with.
     pub time: LedgerTime,
     /// Slots that the node is to release, for one that has too few.
     pub release: Vec<Slot>,
     /// Whose monotonic clock `received_mark` is of.
-    pub leader: Process,
+    pub leader: ProcessId,
     /// When the leader received the request, in ms. Only the difference between two marks is
     /// meaningful.
     pub received_mark: u64,
@@ -54,7 +54,7 @@ pub struct Answer {
 
 /// Whether a node's state is that of the majority.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum DigestVerdict {
     /// As far as is known.
     Same,
     /// It is another one.
@@ -111,9 +111,9 @@ impl DigestCheck {
 
     /// What is known of a node's state.
     #[must_use]
-    pub fn verdict(&self, node: NodeId, voters: &BTreeSet<NodeId>) -> Verdict {
+    pub fn verdict(&self, node: NodeId, voters: &BTreeSet<NodeId>) -> DigestVerdict {
         let (Some(index), Some(found)) = (self.point, self.digests.get(&node).copied()) else {
-            return Verdict::Same;
+            return DigestVerdict::Same;
         };
         let mut votes: BTreeMap<u128, usize> = BTreeMap::new();
         for (_, digest) in self
@@ -127,13 +127,13 @@ impl DigestCheck {
             .into_iter()
             .find(|(_, count)| *count > voters.len() / 2);
         match majority {
-            Some((majority, _)) if majority != found => Verdict::Diverged(Diverged {
+            Some((majority, _)) if majority != found => DigestVerdict::Diverged(Diverged {
                 node,
                 index,
                 found,
                 majority,
             }),
-            _ => Verdict::Same,
+            _ => DigestVerdict::Same,
         }
     }
 }
@@ -151,13 +151,13 @@ mod tests {
         digests.take(two, (7, 0xB));
         assert_eq!(
             digests.verdict(two, &voters),
-            Verdict::Same,
+            DigestVerdict::Same,
             "one against one decides nothing"
         );
         digests.take(three, (6, 0xA));
         assert_eq!(
             digests.verdict(two, &voters),
-            Verdict::Same,
+            DigestVerdict::Same,
             "another point does not count"
         );
         digests.take(three, (7, 0xA));
@@ -167,14 +167,17 @@ mod tests {
             found: 0xB,
             majority: 0xA,
         };
-        assert_eq!(digests.verdict(two, &voters), Verdict::Diverged(diverged));
-        assert_eq!(digests.verdict(one, &voters), Verdict::Same);
+        assert_eq!(
+            digests.verdict(two, &voters),
+            DigestVerdict::Diverged(diverged)
+        );
+        assert_eq!(digests.verdict(one, &voters), DigestVerdict::Same);
         digests.take(three, (7, 0xB));
         assert!(matches!(
             digests.verdict(one, &voters),
-            Verdict::Diverged(_)
+            DigestVerdict::Diverged(_)
         ));
         digests.begin(one, (9, 0xC));
-        assert_eq!(digests.verdict(two, &voters), Verdict::Same);
+        assert_eq!(digests.verdict(two, &voters), DigestVerdict::Same);
     }
 }

@@ -13,7 +13,7 @@
 
 use crate::cluster::versions;
 use crate::machine::SharedLedger;
-use crate::raft::consensus::{OnConfirm, Standing};
+use crate::raft::consensus::{OnConfirm, RaftStatus};
 use crate::raft::old_release;
 use crate::storage::{REBUILD, Store};
 use serde::de::DeserializeOwned;
@@ -50,7 +50,7 @@ pub(super) enum NodeQuestion {
 
 /// Answer to [`NodeQuestion::Membership`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Membership {
+struct MembershipAnswer {
     /// Whether the answering node has a log.
     begun: bool,
     /// The latest boot of the asking node that its ledger knows.
@@ -59,7 +59,7 @@ struct Membership {
 
 /// What the configuration makes of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum ConfiguredRole {
     /// Of the members that the cluster begins with it has the lowest id.
     First,
     /// Another of them.
@@ -95,11 +95,11 @@ pub struct DataLost {
 fn judge(
     node: NodeId,
     others: usize,
-    place: Place,
-    answers: &BTreeMap<NodeId, Membership>,
+    place: ConfiguredRole,
+    answers: &BTreeMap<NodeId, MembershipAnswer>,
 ) -> Option<Result<Joining, DataLost>> {
-    let lost = |(_, answer): &(&NodeId, &Membership)| {
-        answer.begun && (place == Place::First || answer.boot.is_some())
+    let lost = |(_, answer): &(&NodeId, &MembershipAnswer)| {
+        answer.begun && (place == ConfiguredRole::First || answer.boot.is_some())
     };
     if let Some((teller, answer)) = answers.iter().find(lost) {
         return Some(Err(DataLost {
@@ -113,10 +113,10 @@ fn judge(
     }
     match place {
         _ if answers.len() < others => None,
-        Place::First => Some(Ok(Joining::Begin)),
-        Place::Member => Some(Ok(Joining::Wait)),
+        ConfiguredRole::First => Some(Ok(Joining::Begin)),
+        ConfiguredRole::Member => Some(Ok(Joining::Wait)),
         // A new node waits until the cluster that it joins is initialized.
-        Place::Newcomer => None,
+        ConfiguredRole::Newcomer => None,
     }
 }
 
@@ -125,7 +125,7 @@ fn judge(
 pub fn on_question(
     ledger: SharedLedger,
     store: Arc<Store>,
-    standing: watch::Receiver<Standing>,
+    standing: watch::Receiver<RaftStatus>,
 ) -> OnConfirm {
     Arc::new(move |from, question| {
         let begun = {
@@ -134,7 +134,7 @@ pub fn on_question(
         };
         match codec::decode::<NodeQuestion, BUDGET>(question) {
             Ok(NodeQuestion::Membership) => {
-                let answer = Membership {
+                let answer = MembershipAnswer {
                     begun,
                     boot: ledger.read().node_boot(from),
                 };
@@ -196,11 +196,11 @@ pub async fn ask(
             "this node is not among the members in its configuration, so it waits to be added \
              with `tollgate node add {node}=HOST:PORT`"
         );
-        Place::Newcomer
+        ConfiguredRole::Newcomer
     } else if members.keys().next() == Some(&node.0) {
-        Place::First
+        ConfiguredRole::First
     } else {
-        Place::Member
+        ConfiguredRole::Member
     };
     let mut answers = BTreeMap::new();
     loop {
@@ -271,28 +271,28 @@ async fn ask_one<T: DeserializeOwned>(
 mod tests {
     use super::*;
 
-    const EMPTY: Membership = Membership {
+    const EMPTY: MembershipAnswer = MembershipAnswer {
         begun: false,
         boot: None,
     };
-    const FRESH: Membership = Membership {
+    const FRESH: MembershipAnswer = MembershipAnswer {
         begun: true,
         boot: None,
     };
-    const KNOWN: Membership = Membership {
+    const KNOWN: MembershipAnswer = MembershipAnswer {
         begun: true,
         boot: Some(Boot(4)),
     };
 
-    fn judged(node: u64, answers: &[(u64, Membership)]) -> Option<Result<Joining, DataLost>> {
+    fn judged(node: u64, answers: &[(u64, MembershipAnswer)]) -> Option<Result<Joining, DataLost>> {
         let answers = answers
             .iter()
             .map(|(node, answer)| (NodeId(*node), *answer))
             .collect();
         let place = match node {
-            1 => Place::First,
-            2 | 3 => Place::Member,
-            _ => Place::Newcomer,
+            1 => ConfiguredRole::First,
+            2 | 3 => ConfiguredRole::Member,
+            _ => ConfiguredRole::Newcomer,
         };
         judge(NodeId(node), 2, place, &answers)
     }

@@ -16,14 +16,14 @@ use tollgate_wire::quic::{DialError, Dialer, Endpoint, Lineage};
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A starting node and the members in its configuration.
-pub(crate) struct Members<'a> {
+pub(crate) struct ConfiguredMembers<'a> {
     pub(crate) endpoint: &'a Endpoint,
     pub(crate) data_dir: &'a Path,
     pub(crate) node: NodeId,
     pub(crate) addresses: &'a BTreeMap<u64, String>,
 }
 
-impl Members<'_> {
+impl ConfiguredMembers<'_> {
     /// Agrees on the lineage with the other members, if this is the first start after a restore.
     pub(crate) async fn meet_after_restore(&self) -> Result<(), String> {
         let Lineage::Restored { state } = self.endpoint.lineage() else {

@@ -1,6 +1,6 @@
 //! Decides what a receiver's answer means.
 
-use super::client::{Answer, SendError};
+use super::client::{ReceiverResponse, SendError};
 use super::redact::without_secrets;
 use hyper::StatusCode;
 use serde_json::Value;
@@ -12,18 +12,18 @@ const TEXT_BYTES_MAX: usize = 300;
 
 /// What became of a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum DeliveryVerdict {
     /// The receiver has the items, from this request or an earlier one.
     Delivered,
     /// The receiver objects to the contents, so repeating them would not help.
     Rejected(String),
     /// The receiver is not working or not set up, which is no fault of the items.
-    Failed(Failure),
+    Failed(FailedAttempt),
 }
 
 /// An attempt that will be repeated.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Failure {
+pub(super) struct FailedAttempt {
     pub(super) error: String,
     /// True if the receiver may have accepted the items nevertheless.
     pub(super) may_have_arrived: bool,
@@ -32,7 +32,7 @@ pub(super) struct Failure {
     pub(super) retry_after: Option<Duration>,
 }
 
-impl Failure {
+impl FailedAttempt {
     /// A failure before anything was sent.
     pub(super) fn new(error: &str) -> Self {
         Self {
@@ -48,16 +48,18 @@ pub(super) fn judge(
     format: Format,
     items: usize,
     secrets: &[String],
-    result: Result<Answer, SendError>,
-) -> Verdict {
+    result: Result<ReceiverResponse, SendError>,
+) -> DeliveryVerdict {
     let answer = match result {
-        Ok(answer) if answer.status.is_success() => return Verdict::Delivered,
+        Ok(answer) if answer.status.is_success() => return DeliveryVerdict::Delivered,
         Ok(answer) => answer,
-        Err(SendError::NotSent(error)) => return Verdict::Failed(Failure::new(&error)),
+        Err(SendError::NotSent(error)) => {
+            return DeliveryVerdict::Failed(FailedAttempt::new(&error));
+        }
         Err(SendError::NoAnswer(error)) => {
-            return Verdict::Failed(Failure {
+            return DeliveryVerdict::Failed(FailedAttempt {
                 may_have_arrived: true,
-                ..Failure::new(&error)
+                ..FailedAttempt::new(&error)
             });
         }
     };
@@ -74,11 +76,13 @@ pub(super) fn judge(
     let is_stripes_duplicate = json["error"]["code"] == "duplicate_meter_event"
         || said.contains("already exists with identifier");
     match (format, answer.status.as_u16()) {
-        (Format::Stripe, 400 | 409) if is_stripes_duplicate => Verdict::Delivered,
-        (Format::CloudEvents | Format::StandardWebhooks, 409) if items == 1 => Verdict::Delivered,
+        (Format::Stripe, 400 | 409) if is_stripes_duplicate => DeliveryVerdict::Delivered,
+        (Format::CloudEvents | Format::StandardWebhooks, 409) if items == 1 => {
+            DeliveryVerdict::Delivered
+        }
         // A conflict does not say which events of a batch are duplicates.
-        (Format::CloudEvents, 409) | (_, 400 | 413 | 422) => Verdict::Rejected(error),
-        _ => Verdict::Failed(Failure {
+        (Format::CloudEvents, 409) | (_, 400 | 413 | 422) => DeliveryVerdict::Rejected(error),
+        _ => DeliveryVerdict::Failed(FailedAttempt {
             error,
             may_have_arrived: answer.status.is_server_error(),
             is_internal_error: answer.status == StatusCode::INTERNAL_SERVER_ERROR,
@@ -103,8 +107,8 @@ pub(super) fn one_line(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn verdict(format: Format, items: usize, status: u16, body: &str) -> Verdict {
-        let answer = Answer {
+    fn verdict(format: Format, items: usize, status: u16, body: &str) -> DeliveryVerdict {
+        let answer = ReceiverResponse {
             status: StatusCode::from_u16(status).unwrap(),
             retry_after: None,
             body: body.to_owned(),
@@ -135,14 +139,15 @@ mod tests {
     fn an_error_holds_no_spelling_of_the_secret() {
         let secrets = ["whsec_MfKQ9r8GKYqrTwjUPD8I", "sk/live/AbCd1234+secret"].map(String::from);
         let error = |status: u16, body: &str| {
-            let answer = Answer {
+            let answer = ReceiverResponse {
                 status: StatusCode::from_u16(status).unwrap(),
                 retry_after: None,
                 body: body.to_owned(),
             };
             match judge(Format::CloudEvents, 1, &secrets, Ok(answer)) {
-                Verdict::Rejected(error) | Verdict::Failed(Failure { error, .. }) => error,
-                Verdict::Delivered => panic!("{status} is no success"),
+                DeliveryVerdict::Rejected(error)
+                | DeliveryVerdict::Failed(FailedAttempt { error, .. }) => error,
+                DeliveryVerdict::Delivered => panic!("{status} is no success"),
             }
         };
         for spelling in [
@@ -176,7 +181,7 @@ mod tests {
     fn an_error_holds_neither_the_secret_nor_control_characters() {
         assert_eq!(
             verdict(Format::CloudEvents, 1, 400, "bad\x1b sk_1\n"),
-            Verdict::Rejected("the receiver answered 400: bad  (secret)".to_owned())
+            DeliveryVerdict::Rejected("the receiver answered 400: bad  (secret)".to_owned())
         );
     }
 }

@@ -36,7 +36,7 @@ const USER_AGENT: &str = concat!("tollgate/", env!("CARGO_PKG_VERSION"));
 
 /// A valid URL of a sink or webhook.
 #[derive(Debug)]
-pub(crate) struct Endpoint {
+pub(crate) struct ReceiverUrl {
     uses_tls: bool,
     /// The name or address, without brackets.
     host: String,
@@ -45,7 +45,7 @@ pub(crate) struct Endpoint {
     path: String,
 }
 
-impl Endpoint {
+impl ReceiverUrl {
     /// The error says what was expected. It does not repeat the URL, which may hold a password.
     pub(crate) fn parse(url: &str) -> Result<Self, String> {
         let expected = || "expected a URL such as https://billing.example.com/usage".to_owned();
@@ -81,13 +81,13 @@ impl Endpoint {
 }
 
 /// A request to post.
-pub(super) struct Message {
+pub(super) struct DeliveryRequest {
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) body: String,
 }
 
 /// What a receiver answered.
-pub(super) struct Answer {
+pub(super) struct ReceiverResponse {
     pub(super) status: StatusCode,
     pub(super) retry_after: Option<Duration>,
     /// The start of the body.
@@ -115,21 +115,21 @@ impl Connector {
         Self { config, tls }
     }
 
-    async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, String> {
+    async fn connect(&self, endpoint: &ReceiverUrl) -> Result<ReceiverConnection, String> {
         let socket = self.open_socket(endpoint).await?;
         if !endpoint.uses_tls {
-            return Connection::over(socket).await;
+            return ReceiverConnection::over(socket).await;
         }
         let loading = || load_tls(self.config.ca_file.clone());
         let tls = self.tls.get_or_try_init(loading).await?;
         let name = ServerName::try_from(endpoint.host.clone()).map_err(|it| it.to_string())?;
         match tls.connect(name, socket).await {
-            Ok(stream) => Connection::over(stream).await,
+            Ok(stream) => ReceiverConnection::over(stream).await,
             Err(error) => Err(format!("the TLS handshake failed: {error}")),
         }
     }
 
-    async fn open_socket(&self, endpoint: &Endpoint) -> Result<TcpStream, String> {
+    async fn open_socket(&self, endpoint: &ReceiverUrl) -> Result<TcpStream, String> {
         let host = endpoint.host.as_str();
         let addresses = tokio::net::lookup_host((host, endpoint.port)).await;
         let (mut refused, mut failed) = (None, None);
@@ -187,13 +187,13 @@ fn roots(ca_file: Option<&Path>) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-struct Connection {
+struct ReceiverConnection {
     sender: SendRequest<Full<Bytes>>,
     /// The task that drives the connection. It ends when this is dropped.
     _driver: JoinSet<hyper::Result<()>>,
 }
 
-impl Connection {
+impl ReceiverConnection {
     async fn over(
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> Result<Self, String> {
@@ -207,7 +207,7 @@ impl Connection {
         })
     }
 
-    async fn exchange(&mut self, request: Request<Full<Bytes>>) -> hyper::Result<Answer> {
+    async fn exchange(&mut self, request: Request<Full<Bytes>>) -> hyper::Result<ReceiverResponse> {
         let (head, mut body) = self.sender.send_request(request).await?.into_parts();
         let mut bytes = Vec::new();
         while bytes.len() < ANSWER_BYTES_MAX
@@ -217,7 +217,7 @@ impl Connection {
         }
         let retry_after = head.headers.get(header::RETRY_AFTER);
         let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-        Ok(Answer {
+        Ok(ReceiverResponse {
             status: head.status,
             retry_after: seconds.map(Duration::from_secs),
             body: String::from_utf8_lossy(&bytes).into_owned(),
@@ -226,14 +226,14 @@ impl Connection {
 }
 
 /// Posts to one endpoint, over one connection for as long as that stays open.
-pub(super) struct Client<'a> {
+pub(super) struct DeliveryClient<'a> {
     connector: &'a Connector,
-    endpoint: Endpoint,
-    connection: Option<Connection>,
+    endpoint: ReceiverUrl,
+    connection: Option<ReceiverConnection>,
 }
 
-impl<'a> Client<'a> {
-    pub(super) fn new(connector: &'a Connector, endpoint: Endpoint) -> Self {
+impl<'a> DeliveryClient<'a> {
+    pub(super) fn new(connector: &'a Connector, endpoint: ReceiverUrl) -> Self {
         Self {
             connector,
             endpoint,
@@ -241,7 +241,10 @@ impl<'a> Client<'a> {
         }
     }
 
-    pub(super) async fn post(&mut self, message: Message) -> Result<Answer, SendError> {
+    pub(super) async fn post(
+        &mut self,
+        message: DeliveryRequest,
+    ) -> Result<ReceiverResponse, SendError> {
         let mut request = Request::post(&self.endpoint.path)
             .header(header::HOST, &self.endpoint.authority)
             .header(header::USER_AGENT, USER_AGENT);
@@ -269,7 +272,7 @@ impl<'a> Client<'a> {
         Err(SendError::NoAnswer(why))
     }
 
-    async fn ready_connection(&mut self) -> Result<Connection, String> {
+    async fn ready_connection(&mut self) -> Result<ReceiverConnection, String> {
         if let Some(mut kept) = self.connection.take()
             && kept.sender.ready().await.is_ok()
         {
@@ -285,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_url_names_a_host_and_no_password() {
-        let parts = |url| Endpoint::parse(url).map(|it| (it.host, it.port, it.path));
+        let parts = |url| ReceiverUrl::parse(url).map(|it| (it.host, it.port, it.path));
         let expected = |host: &str, port, path: &str| Ok((host.into(), port, path.into()));
         assert_eq!(parts("https://a.example"), expected("a.example", 443, "/"));
         assert_eq!(

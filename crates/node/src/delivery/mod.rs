@@ -15,12 +15,16 @@ mod sink;
 pub(crate) mod webhook;
 
 pub use address::DeliverySection;
-pub(crate) use client::Endpoint;
+pub(crate) use client::ReceiverUrl;
 pub(crate) use sink::{BATCH_SIZE_MAX, batch_size, customer_field};
 
-use crate::admin::AdminState;
 use crate::base::fatal::Fatal;
+use crate::base::pepper::Pepper;
+use crate::billing::ArchiveReader;
 use crate::cluster::confirm;
+use crate::machine::SharedLedger;
+use crate::raft::consensus::{Consensus, Proposer};
+use crate::storage::Store;
 use client::Connector;
 use round::Next;
 use std::collections::BTreeMap;
@@ -38,8 +42,27 @@ const BACK_OFF_MIN: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts, also if the receiver asks for a longer one.
 const BACK_OFF_MAX: Duration = Duration::from_secs(600);
 
+/// The parts of the node that the sending tasks use.
+pub(crate) struct DeliveryContext {
+    pub(crate) ledger: SharedLedger,
+    pub(crate) store: Arc<Store>,
+    pub(crate) consensus: Arc<dyn Consensus>,
+    pub(crate) proposer: Proposer,
+    /// Decrypts the secrets of sinks and webhooks.
+    pub(crate) pepper: Pepper,
+}
+
+impl DeliveryContext {
+    fn archive(&self) -> ArchiveReader<'_> {
+        ArchiveReader {
+            ledger: &self.ledger,
+            store: &self.store,
+        }
+    }
+}
+
 /// Keeps one task running for each destination while this node leads, until the node stops.
-pub(crate) async fn run(state: Arc<AdminState>, config: DeliverySection, fatal: Fatal) {
+pub(crate) async fn run(state: Arc<DeliveryContext>, config: DeliverySection, fatal: Fatal) {
     let connector = Arc::new(Connector::new(config));
     let (mut standing, mut applied) = (state.consensus.standing(), state.consensus.applied());
     let mut tasks = JoinSet::new();
@@ -73,7 +96,7 @@ pub(crate) async fn run(state: Arc<AdminState>, config: DeliverySection, fatal: 
 }
 
 /// The log index of a destination's last change, or `None` if this node must not send to it.
-fn last_change(state: &AdminState, id: &DestinationId) -> Option<u64> {
+fn last_change(state: &DeliveryContext, id: &DestinationId) -> Option<u64> {
     let is_leader = state.consensus.standing().borrow().is_leader;
     let ledger = state.ledger.read();
     let (destination, _) = ledger.destination(id).filter(|_| is_leader)?;
@@ -81,7 +104,7 @@ fn last_change(state: &AdminState, id: &DestinationId) -> Option<u64> {
 }
 
 /// Runs until the destination is deleted, or this node can no longer commit as the leader.
-async fn deliver(state: Arc<AdminState>, connector: Arc<Connector>, id: DestinationId) {
+async fn deliver(state: Arc<DeliveryContext>, connector: Arc<Connector>, id: DestinationId) {
     // A new leader may not have applied its predecessor's last report yet.
     if confirm::catch_up(&*state.consensus).await.is_err() {
         return;

@@ -1,15 +1,14 @@
 //! One round of delivery to a destination: read the next items, send them, and commit a report.
 
-use super::answer::{self, Failure, Verdict, one_line};
-use super::client::{Client, Connector, Endpoint};
-use super::{HOUR_MS, last_change, secret, sink, webhook};
-use crate::admin::AdminState;
+use super::answer::{self, DeliveryVerdict, FailedAttempt, one_line};
+use super::client::{Connector, DeliveryClient, ReceiverUrl};
+use super::{DeliveryContext, HOUR_MS, last_change, secret, sink, webhook};
 use crate::base::clock;
 use crate::raft::consensus::ProposeError;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tollgate_core::base::tagged::Tagged;
-use tollgate_core::ledger::delivery::{Destination, Progress, REJECTIONS_MAX};
+use tollgate_core::ledger::tables::delivery::{Destination, Progress, REJECTIONS_MAX};
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::delivery::{
     DeliveryReport, DestinationId, DestinationKind, Format, Rejected,
@@ -26,15 +25,15 @@ const ROUND_MS: u64 = 10_000;
 const INTERNAL_ERROR_MS: u64 = 24 * HOUR_MS;
 
 /// A usage record or event, prepared for one destination.
-pub(super) struct Item {
+pub(super) struct DeliveryItem {
     pub(super) number: u64,
     pub(super) id: String,
     pub(super) summary: String,
-    pub(super) plan: Plan,
+    pub(super) plan: ItemPlan,
 }
 
-/// What is to be done with an [`Item`].
-pub(super) enum Plan {
+/// What is to be done with an [`DeliveryItem`].
+pub(super) enum ItemPlan {
     /// Send this body.
     Send(String),
     /// The item is not meant for the destination.
@@ -43,11 +42,11 @@ pub(super) enum Plan {
     Reject(String),
 }
 
-impl Item {
+impl DeliveryItem {
     fn body(&self) -> Option<&str> {
         match &self.plan {
-            Plan::Send(body) => Some(body),
-            Plan::Skip | Plan::Reject(_) => None,
+            ItemPlan::Send(body) => Some(body),
+            ItemPlan::Skip | ItemPlan::Reject(_) => None,
         }
     }
 
@@ -77,23 +76,23 @@ pub(super) enum Next {
 
 /// The items of a round, in the order of their numbers.
 #[derive(Default)]
-struct Batch {
-    items: Vec<Item>,
+struct DeliveryBatch {
+    items: Vec<DeliveryItem>,
     /// Where the cursor stands once all of them are handled.
     through: u64,
 }
 
 /// What became of the items that were to be sent.
 #[derive(Default)]
-struct Sent {
+struct SendResults {
     delivered: Vec<u64>,
     rejected: BTreeMap<u64, Rejected>,
-    failure: Option<Failure>,
+    failure: Option<FailedAttempt>,
 }
 
 /// A destination as it was when the round began.
-struct Round<'a> {
-    state: &'a AdminState,
+struct DeliveryRound<'a> {
+    state: &'a DeliveryContext,
     id: &'a DestinationId,
     destination: Destination,
     progress: Progress,
@@ -101,25 +100,25 @@ struct Round<'a> {
 
 /// Runs one round. It fails if the result could not be committed.
 pub(super) async fn run(
-    state: &AdminState,
+    state: &DeliveryContext,
     connector: &Connector,
     id: &DestinationId,
 ) -> Result<Next, ProposeError> {
-    let Some(mut round) = Round::begin(state, id) else {
+    let Some(mut round) = DeliveryRound::begin(state, id) else {
         return Ok(Next::Idle);
     };
-    let mut sent = Sent::default();
+    let mut sent = SendResults::default();
     let batch = match round.read().await {
         Ok(batch) if batch.items.is_empty() && batch.through <= round.progress.cursor => {
             return Ok(Next::Idle);
         }
         Ok(batch) => batch,
         Err(error) => {
-            sent.failure = Some(Failure::new(&error));
-            Batch::default()
+            sent.failure = Some(FailedAttempt::new(&error));
+            DeliveryBatch::default()
         }
     };
-    let sendable: Vec<&Item> = batch
+    let sendable: Vec<&DeliveryItem> = batch
         .items
         .iter()
         .filter(|it| it.body().is_some())
@@ -146,8 +145,8 @@ pub(super) async fn run(
     Ok(Next::BackOff { attempts, asked })
 }
 
-impl<'a> Round<'a> {
-    fn begin(state: &'a AdminState, id: &'a DestinationId) -> Option<Self> {
+impl<'a> DeliveryRound<'a> {
+    fn begin(state: &'a DeliveryContext, id: &'a DestinationId) -> Option<Self> {
         let ledger = state.ledger.read();
         let (destination, progress) = ledger.destination(id)?;
         let has_work = progress.cursor < ledger.newest_item(id.kind) || progress.rejected > 0;
@@ -160,7 +159,7 @@ impl<'a> Round<'a> {
     }
 
     /// Reads the items that are to be retried, or else those after the cursor.
-    async fn read(&mut self) -> Result<Batch, String> {
+    async fn read(&mut self) -> Result<DeliveryBatch, String> {
         let retries: Vec<u64> = {
             let ledger = self.state.ledger.read();
             let rejections = ledger.rejections_after(self.id, 0);
@@ -168,7 +167,7 @@ impl<'a> Round<'a> {
             retries.take(REJECTED_PER_ROUND_MAX).collect()
         };
         if !retries.is_empty() {
-            let mut batch = Batch::default();
+            let mut batch = DeliveryBatch::default();
             for number in retries {
                 let found = self.read_after(number.saturating_sub(1), 1).await?.items;
                 let found = found.into_iter().find(|item| item.number == number);
@@ -187,7 +186,7 @@ impl<'a> Round<'a> {
             Format::Stripe | Format::StandardWebhooks => SINGLE_ITEMS_MAX,
         };
         let mut batch = self.read_after(self.progress.cursor, limit).await?;
-        let is_rejected = |item: &&Item| matches!(item.plan, Plan::Reject(_));
+        let is_rejected = |item: &&DeliveryItem| matches!(item.plan, ItemPlan::Reject(_));
         let mut rejected = batch.items.iter().filter(is_rejected);
         if let Some(last) = rejected.nth(REJECTED_PER_ROUND_MAX - 1).map(|it| it.number) {
             batch.items.retain(|item| item.number <= last);
@@ -196,15 +195,18 @@ impl<'a> Round<'a> {
         Ok(batch)
     }
 
-    async fn read_after(&mut self, after: u64, limit: usize) -> Result<Batch, String> {
+    async fn read_after(&mut self, after: u64, limit: usize) -> Result<DeliveryBatch, String> {
         if self.id.kind == DestinationKind::Webhook {
             let (ledger, settings) = (self.state.ledger.read(), &self.destination.settings);
             let events = ledger.events_after(after).take(limit);
             let items = Vec::from_iter(events.map_while(|it| webhook::item(&ledger, settings, it)));
             let through = items.last().map_or(after, |item| item.number);
-            return Ok(Batch { items, through });
+            return Ok(DeliveryBatch { items, through });
         }
-        let (records, through) = crate::billing::usage_after(self.state, after, limit)
+        let (records, through) = self
+            .state
+            .archive()
+            .usage_after(after, limit)
             .await
             .map_err(|error| format!("cannot read the archive: {error}"))?;
         let (ledger, now) = (self.state.ledger.read(), clock::wall());
@@ -222,12 +224,12 @@ impl<'a> Round<'a> {
             sink::item(&ledger, &self.destination, (*number, record), since, now)
         });
         let items = items.collect();
-        Ok(Batch { items, through })
+        Ok(DeliveryBatch { items, through })
     }
 
     /// Commits that the items are about to be sent, so that a later leader knows how long a repetition
     /// is safe. Returns false if the destination has changed meanwhile.
-    async fn announce(&mut self, items: &[&Item]) -> Result<bool, ProposeError> {
+    async fn announce(&mut self, items: &[&DeliveryItem]) -> Result<bool, ProposeError> {
         let mut report = self.empty_report();
         let now = clock::wall();
         for item in items {
@@ -258,17 +260,17 @@ impl<'a> Round<'a> {
     async fn send(
         &self,
         connector: &Connector,
-        items: &[&Item],
-        sent: &mut Sent,
-    ) -> Result<(), Failure> {
+        items: &[&DeliveryItem],
+        sent: &mut SendResults,
+    ) -> Result<(), FailedAttempt> {
         let (destination, format) = (&self.destination, self.destination.format);
         let url = destination.settings.url.as_deref().unwrap_or_default();
-        let endpoint = Endpoint::parse(url).map_err(|error| Failure::new(&error))?;
-        let secrets = self.secrets().map_err(|error| Failure::new(&error))?;
+        let endpoint = ReceiverUrl::parse(url).map_err(|error| FailedAttempt::new(&error))?;
+        let secrets = self.secrets().map_err(|error| FailedAttempt::new(&error))?;
         let token = secrets.first().map(String::as_str);
-        let mut client = Client::new(connector, endpoint);
+        let mut client = DeliveryClient::new(connector, endpoint);
         let size = sink::batch_size(destination).max(1) as usize;
-        let mut requests: VecDeque<&[&Item]> = items.chunks(size).collect();
+        let mut requests: VecDeque<&[&DeliveryItem]> = items.chunks(size).collect();
         let until = clock::mono().plus_ms(ROUND_MS);
         while let Some(request @ [first, ..]) = requests.pop_front()
             && last_change(self.state, self.id) == Some(destination.changed)
@@ -282,10 +284,12 @@ impl<'a> Round<'a> {
             };
             let result = client.post(message).await;
             let error = match answer::judge(format, request.len(), &secrets, result) {
-                Verdict::Delivered => None,
-                Verdict::Rejected(error) => Some(error),
-                Verdict::Failed(failure) if self.is_hopeless(&failure, sent) => Some(failure.error),
-                Verdict::Failed(failure) => return Err(failure),
+                DeliveryVerdict::Delivered => None,
+                DeliveryVerdict::Rejected(error) => Some(error),
+                DeliveryVerdict::Failed(failure) if self.is_hopeless(&failure, sent) => {
+                    Some(failure.error)
+                }
+                DeliveryVerdict::Failed(failure) => return Err(failure),
             };
             match error {
                 None => sent.delivered.extend(request.iter().map(|it| it.number)),
@@ -307,7 +311,7 @@ impl<'a> Round<'a> {
 
     /// True if a request has blocked the items behind it for too long. Stripe's records are set aside
     /// earlier, when a repetition is no longer safe.
-    fn is_hopeless(&self, failure: &Failure, sent: &Sent) -> bool {
+    fn is_hopeless(&self, failure: &FailedAttempt, sent: &SendResults) -> bool {
         let since = self.progress.failing_since;
         failure.is_internal_error
             && self.destination.format != Format::Stripe
@@ -329,15 +333,15 @@ impl<'a> Round<'a> {
     }
 
     /// Reports the items up to the first one that has no result.
-    fn report(&self, batch: &Batch, sent: &Sent) -> DeliveryReport {
+    fn report(&self, batch: &DeliveryBatch, sent: &SendResults) -> DeliveryReport {
         let mut report = self.empty_report();
         report.cursor = batch.through;
         report.error = sent.failure.as_ref().map(|failure| failure.error.clone());
         for item in &batch.items {
             let number = item.number;
             match (&item.plan, sent.rejected.get(&number)) {
-                (Plan::Skip, _) => report.skipped.push(number),
-                (Plan::Reject(error), _) => report.rejected.extend([item.rejected(error)]),
+                (ItemPlan::Skip, _) => report.skipped.push(number),
+                (ItemPlan::Reject(error), _) => report.rejected.extend([item.rejected(error)]),
                 (_, Some(rejected)) => report.rejected.extend([(number, rejected.clone())]),
                 _ if sent.delivered.contains(&number) => report.delivered.push(number),
                 _ => {

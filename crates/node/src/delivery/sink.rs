@@ -1,12 +1,12 @@
 //! Turns usage records into CloudEvents and into Stripe's meter events.
 
 use super::HOUR_MS;
-use super::client::Message;
-use super::round::{Item, Plan};
+use super::client::DeliveryRequest;
+use super::round::{DeliveryItem, ItemPlan};
 use tollgate_api::usage::UsageRecord;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::delivery::Destination;
+use tollgate_core::ledger::tables::delivery::Destination;
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::delivery::{DestinationId, Format, Settings};
 
@@ -61,12 +61,12 @@ pub(super) fn item(
     (number, record): (u64, &UsageRecord),
     unconfirmed_since: Option<LedgerTime>,
     now: LedgerTime,
-) -> Item {
+) -> DeliveryItem {
     let settings = &destination.settings;
     let meters = settings.meters.as_ref();
     let is_wanted = meters.is_none_or(|it| it.is_empty() || it.contains(record.meter.as_str()));
     let plan = if record.environment != "live" || record.units == 0 || !is_wanted {
-        Plan::Skip
+        ItemPlan::Skip
     } else if destination.format == Format::Stripe {
         let customer = Name::new(&record.customer).ok();
         let labels = customer.map(|id| ledger.catalog().customer_labels(&id));
@@ -74,7 +74,7 @@ pub(super) fn item(
         let stripe_id = stripe_id.map(String::as_str);
         meter_event(settings, record, stripe_id, unconfirmed_since, now)
     } else {
-        Plan::Send(record.to_cloud_event().to_string())
+        ItemPlan::Send(record.to_cloud_event().to_string())
     };
     let UsageRecord {
         units,
@@ -83,7 +83,7 @@ pub(super) fn item(
         hour,
         ..
     } = record;
-    Item {
+    DeliveryItem {
         number,
         id: record.id.clone(),
         summary: format!("{units} {meter} of {customer} at {hour}"),
@@ -97,25 +97,25 @@ fn meter_event(
     stripe_id: Option<&str>,
     unconfirmed_since: Option<LedgerTime>,
     now: LedgerTime,
-) -> Plan {
+) -> ItemPlan {
     let stripe_id = stripe_id.filter(|id| !id.is_empty());
     // A record that is not sent cannot be billed twice, so an earlier attempt does not matter.
     if stripe_id.is_none() && settings.skip_unmapped == Some(true) {
-        return Plan::Skip;
+        return ItemPlan::Skip;
     }
     if let Some(since) = unconfirmed_since.filter(|at| now.since_ms(*at) >= STRIPE_REPEAT_MS) {
-        return Plan::Reject(format!(
+        return ItemPlan::Reject(format!(
             "Stripe may have accepted this record at {since}, and would no longer recognize a \
              duplicate. Look in Stripe, then discard the record if it is there, or else retry it"
         ));
     }
     let Some(stripe_id) = stripe_id else {
         let field = customer_field(settings);
-        return Plan::Reject(format!("the customer's metadata has no `{field}`"));
+        return ItemPlan::Reject(format!("the customer's metadata has no `{field}`"));
     };
     if now.since_ms(LedgerTime(record.time_ms)) > STRIPE_AGE_MAX_MS {
         let why = "Stripe accepts no usage that is older than 35 days, so invoice it separately";
-        return Plan::Reject(why.to_owned());
+        return ItemPlan::Reject(why.to_owned());
     }
     let names = settings.event_names.as_ref();
     let name = names.and_then(|names| names.get(record.meter.as_str()));
@@ -126,11 +126,15 @@ fn meter_event(
         .append_pair("payload[stripe_customer_id]", stripe_id)
         .append_pair("payload[value]", &record.units.to_string())
         .finish();
-    Plan::Send(form)
+    ItemPlan::Send(form)
 }
 
 /// The request that carries some prepared records.
-pub(super) fn message(destination: &Destination, bodies: &[&str], token: Option<&str>) -> Message {
+pub(super) fn message(
+    destination: &Destination,
+    bodies: &[&str],
+    token: Option<&str>,
+) -> DeliveryRequest {
     let (content_type, body) = match (destination.format, batch_size(destination)) {
         (Format::Stripe, _) => ("application/x-www-form-urlencoded", bodies.concat()),
         (_, 1) => ("application/cloudevents+json", bodies.concat()),
@@ -141,7 +145,7 @@ pub(super) fn message(destination: &Destination, bodies: &[&str], token: Option<
     };
     let mut headers = vec![("content-type", content_type.to_owned())];
     headers.extend(token.map(|token| ("authorization", format!("Bearer {token}"))));
-    Message { headers, body }
+    DeliveryRequest { headers, body }
 }
 
 #[cfg(test)]
@@ -161,8 +165,8 @@ mod tests {
         let plan = |stripe_id, unconfirmed: Option<u64>, now| {
             let settings = Settings::default();
             match meter_event(&settings, &record, stripe_id, unconfirmed.map(at), at(now)) {
-                Plan::Send(text) | Plan::Reject(text) => text,
-                Plan::Skip => "skipped".to_owned(),
+                ItemPlan::Send(text) | ItemPlan::Reject(text) => text,
+                ItemPlan::Skip => "skipped".to_owned(),
             }
         };
         let form = "event_name=requests&identifier=u1&timestamp=3600\
@@ -179,6 +183,6 @@ mod tests {
             ..Settings::default()
         };
         let unmapped = meter_event(&settings, &record, None, Some(at(2)), at(25));
-        assert!(matches!(unmapped, Plan::Skip));
+        assert!(matches!(unmapped, ItemPlan::Skip));
     }
 }

@@ -1,15 +1,15 @@
 //! Turns events into requests that are signed as the Standard Webhooks specification describes.
 
-use super::client::Message;
-use super::round::{Item, Plan};
-use crate::admin::event_row;
+use super::client::DeliveryRequest;
+use super::round::{DeliveryItem, ItemPlan};
+use crate::billing::views::event_row;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
 use serde_json::json;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::events::Event;
+use tollgate_core::ledger::tables::events::Event;
 use tollgate_core::protocol::delivery::Settings;
 
 const SECRET_PREFIX: &str = "whsec_";
@@ -30,17 +30,17 @@ pub(super) fn item(
     ledger: &Ledger,
     settings: &Settings,
     (number, event): (u64, &Event),
-) -> Option<Item> {
+) -> Option<DeliveryItem> {
     let data = event_row(number, event);
     let kind = data.kind.as_str();
     let wanted = settings.events.as_ref();
     let plan = if wanted.is_none_or(|types| types.is_empty() || types.contains(kind)) {
         let body = json!({ "type": kind, "timestamp": event.time.to_string(), "data": data });
-        Plan::Send(body.to_string())
+        ItemPlan::Send(body.to_string())
     } else {
-        Plan::Skip
+        ItemPlan::Skip
     };
-    Some(Item {
+    Some(DeliveryItem {
         number,
         id: format!("evt_{}_{number}", ledger.cluster_id()?.id),
         summary: format!("{kind} of {}", event.kind.customer().unwrap_or("-")),
@@ -49,7 +49,12 @@ pub(super) fn item(
 }
 
 /// The request for one event, with one signature for each secret.
-pub(super) fn message(id: &str, body: &str, secrets: &[String], now: LedgerTime) -> Message {
+pub(super) fn message(
+    id: &str,
+    body: &str,
+    secrets: &[String],
+    now: LedgerTime,
+) -> DeliveryRequest {
     let timestamp = now.0 / 1000;
     let signed = format!("{id}.{timestamp}.{body}");
     let keys = secrets.iter().filter_map(|secret| signing_key(secret));
@@ -57,7 +62,7 @@ pub(super) fn message(id: &str, body: &str, secrets: &[String], now: LedgerTime)
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), signed.as_bytes());
         format!("v1,{}", STANDARD.encode(tag))
     });
-    Message {
+    DeliveryRequest {
         headers: vec![
             ("content-type", "application/json".to_owned()),
             ("webhook-id", id.to_owned()),

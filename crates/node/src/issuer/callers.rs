@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{Catalog, Refusal, SecretMac};
+use tollgate_core::catalog::{CallerRefusal, Catalog};
 use tollgate_core::model::account::AccountId;
+use tollgate_core::model::catalog::SecretMac;
 use tollgate_core::model::identity::{IdentityDigest, Lookup, SignatureAlgorithm, Verifier};
 use tollgate_core::model::key_details::KeyKind;
+use tollgate_core::model::principal::Principal;
 use tollgate_core::model::terms::{CallerTerms, REQUESTS};
-use tollgate_core::protocol::message::{Principal, ResolveOutcome};
+use tollgate_core::protocol::message::ResolveOutcome;
 use tollgate_core::protocol::needs::can_decode_route;
 use tollgate_core::protocol::version::{EDGE_PROTOCOL, EDGE_PROTOCOL_2};
 
@@ -29,16 +31,18 @@ pub(super) fn resolve(
     let is_old = protocol < EDGE_PROTOCOL_2;
     let caller = match lookup {
         Lookup::Key(id, _) => catalog.caller(id.as_str(), secret, time),
-        _ if is_old => Err(Refusal::Invalid),
+        _ if is_old => Err(CallerRefusal::Invalid),
         Lookup::Imported(_) => match catalog.imported_key(secret) {
             Some(key) => catalog.caller(key.id.as_str(), secret, time),
-            None => Err(Refusal::Invalid),
+            None => Err(CallerRefusal::Invalid),
         },
         Lookup::Identity(digest) => match catalog.key_of_identity(*digest) {
             Some(key) => catalog.caller_of_key(key.id.as_str(), time),
-            None => Err(Refusal::Invalid),
+            None => Err(CallerRefusal::Invalid),
         },
-        Lookup::Verifier(digest) => verifier(catalog, *digest, sealing).ok_or(Refusal::Invalid),
+        Lookup::Verifier(digest) => {
+            verifier(catalog, *digest, sealing).ok_or(CallerRefusal::Invalid)
+        }
         Lookup::License(id) => catalog.caller_of_license(id, time),
     };
     let (principal, terms) = match caller {
@@ -102,12 +106,14 @@ fn general_accounts(principal: &Principal, terms: &CallerTerms) -> Vec<AccountId
     general.map(|limit| limit.account.clone()).collect()
 }
 
-fn refused(refusal: Refusal, is_old: bool) -> ResolveOutcome {
+fn refused(refusal: CallerRefusal, is_old: bool) -> ResolveOutcome {
     match refusal {
-        Refusal::Invalid => ResolveOutcome::Invalid,
-        Refusal::KeyExpired if !is_old => ResolveOutcome::KeyExpired,
-        Refusal::LicenseExpired if !is_old => ResolveOutcome::LicenseExpired,
-        Refusal::Revoked | Refusal::KeyExpired => ResolveOutcome::Revoked,
-        Refusal::LicenseSuspended | Refusal::LicenseExpired => ResolveOutcome::LicenseSuspended,
+        CallerRefusal::Invalid => ResolveOutcome::Invalid,
+        CallerRefusal::KeyExpired if !is_old => ResolveOutcome::KeyExpired,
+        CallerRefusal::LicenseExpired if !is_old => ResolveOutcome::LicenseExpired,
+        CallerRefusal::Revoked | CallerRefusal::KeyExpired => ResolveOutcome::Revoked,
+        CallerRefusal::LicenseSuspended | CallerRefusal::LicenseExpired => {
+            ResolveOutcome::LicenseSuspended
+        }
     }
 }

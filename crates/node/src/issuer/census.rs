@@ -13,11 +13,11 @@ use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::message::{Held, Recall, Route};
 use tollgate_core::quota::issuer::Holdings;
 
-/// Censuses under way at once; a further one is not begun.
+/// The most censuses that run at once. Further ones are not started.
 const CENSUSES_MAX: usize = 16;
 
-/// One that is under way, or has just ended.
-pub(crate) struct Census {
+/// A census, with the answers that it has so far.
+pub(crate) struct RunningCensus {
     pub(crate) account: AccountId,
     unanswered: BTreeSet<Boot>,
     pub(crate) answers: Vec<Held>,
@@ -28,7 +28,7 @@ pub(crate) struct Census {
 #[derive(Default)]
 pub(crate) struct Censuses {
     begun: u64,
-    open: BTreeMap<u64, Census>,
+    open: BTreeMap<u64, RunningCensus>,
 }
 
 impl Censuses {
@@ -54,7 +54,7 @@ impl Censuses {
             number,
             keep: Recall::CENSUS,
         };
-        let census = Census {
+        let census = RunningCensus {
             account,
             unanswered: edges,
             answers: Vec::new(),
@@ -64,7 +64,7 @@ impl Censuses {
         Some(recall)
     }
 
-    /// Takes an answer; `false` where it is none to a census.
+    /// Records an edge's answer. Returns false if it answers a recall and not a census.
     pub(crate) fn take(&mut self, held: &Held) -> bool {
         let is_ours = held.number > u64::MAX - self.begun;
         if let Some(census) = self.open.get_mut(&held.number)
@@ -76,9 +76,9 @@ impl Censuses {
         is_ours
     }
 
-    /// One that every edge has answered.
-    pub(crate) fn next_ended(&mut self) -> Option<Census> {
-        let ended = |(_, census): &(&u64, &Census)| census.unanswered.is_empty();
+    /// Removes and returns a census that every edge has answered.
+    pub(crate) fn next_ended(&mut self) -> Option<RunningCensus> {
+        let ended = |(_, census): &(&u64, &RunningCensus)| census.unanswered.is_empty();
         let number = *self.open.iter().find(ended)?.0;
         self.open.remove(&number)
     }

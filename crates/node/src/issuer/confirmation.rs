@@ -8,21 +8,21 @@ use tokio::sync::watch;
 use tollgate_core::base::time::{LedgerClock, LedgerTime, Mono, Received, Sent};
 use tollgate_core::model::share::CONFIRMATION_TTL_MS;
 
-/// Proofs kept whose read index may not be applied yet.
+/// The most proofs that are kept. The replica may not have applied their read indexes yet.
 const PROOFS_MAX: usize = 16;
 
-/// What this node can prove of its view. Clones share the same state.
+/// This node's proof that its replica is current. Clones share the same state.
 #[derive(Clone)]
 pub struct Confirmation {
-    /// Newest last.
+    /// For each proof, when it was requested and its read index. The newest is last.
     proofs: Arc<Mutex<VecDeque<(Sent, u64)>>>,
-    /// By the leader's word.
+    /// Ledger time, as the leader last reported it.
     time: Arc<Mutex<LedgerClock>>,
     applied: watch::Receiver<Option<u64>>,
 }
 
 impl Confirmation {
-    /// Nothing is proved yet.
+    /// Creates a state without any proof.
     #[must_use]
     pub fn new(applied: watch::Receiver<Option<u64>>) -> Self {
         Self {
@@ -48,7 +48,7 @@ impl Confirmation {
         time.read(now)
     }
 
-    /// [`Self::ledger_time`], where the view is confirmed.
+    /// Like [`Self::ledger_time`], but returns `None` unless the replica is confirmed.
     #[must_use]
     pub fn confirmed_time(&self, now: Mono) -> Option<LedgerTime> {
         self.age_ms(now).map(|_| self.ledger_time(now))
@@ -59,7 +59,7 @@ impl Confirmation {
         time.hear(at, told);
     }
 
-    /// When the newest question left that proved this node's view.
+    /// When the request was sent for the newest proof whose read index the replica has applied.
     #[must_use]
     pub fn newest(&self) -> Option<Sent> {
         let applied = *self.applied.borrow();
@@ -68,7 +68,7 @@ impl Confirmation {
         proofs.iter().rev().find(holds).map(|(sent, _)| *sent)
     }
 
-    /// As [`find`], in this node's replica.
+    /// Calls [`find`] with this node's replica.
     pub async fn find<T>(&self, look: impl FnMut() -> Option<T>) -> T {
         find(self.applied.clone(), look).await
     }
@@ -98,7 +98,7 @@ pub async fn find<T>(
     mut look: impl FnMut() -> Option<T>,
 ) -> T {
     loop {
-        // Before it looks: what is applied meanwhile ends the wait.
+        // This comes before `look`, so that an entry that is applied meanwhile ends the wait.
         applied.mark_unchanged();
         if let Some(found) = look() {
             return found;

@@ -10,12 +10,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tollgate_core::base::ids::Slot;
 
-/// How long a stop waits until others issue its slots.
+/// How long a graceful shutdown waits for other nodes to take its slots.
 pub const LEAVE_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Where a node stands with the slots it gives up.
+/// A node's progress in giving up slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct HandoverState {
     /// Slots that lease no more units and whose pools are back in the ledger.
     pub released: Vec<Slot>,
     /// How many slots the node owns, including released ones. It is `None` until the issuer has
@@ -23,18 +23,19 @@ pub struct Standing {
     owned: Option<usize>,
     /// True while units of slots that other nodes now own are being returned to the ledger.
     brings_back: bool,
-    /// Whether it is about to stop.
+    /// True if the node is shutting down.
     leaving: bool,
 }
 
-impl Standing {
-    /// Whether the node is about to stop and nothing would be stranded by it.
+impl HandoverState {
+    /// True if the node is shutting down and has released all its slots, so that no units are
+    /// stranded.
     #[must_use]
     pub fn may_leave(&self) -> bool {
         self.leaving && Some(self.released.len()) == self.owned
     }
 
-    /// Whether it is to release everything.
+    /// True if the node is shutting down, so that the issuer must release all slots.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         self.leaving
@@ -44,18 +45,18 @@ impl Standing {
 /// Records which slots this node is giving up and which it has released. Clones share the same
 /// state.
 #[derive(Clone, Debug)]
-pub struct Handover(Arc<watch::Sender<Standing>>);
+pub struct Handover(Arc<watch::Sender<HandoverState>>);
 
 impl Default for Handover {
     fn default() -> Self {
-        Self(Arc::new(watch::Sender::new(Standing::default())))
+        Self(Arc::new(watch::Sender::new(HandoverState::default())))
     }
 }
 
 impl Handover {
-    /// Where it stands, and when that changes.
+    /// Subscribes to the progress of the handover.
     #[must_use]
-    pub fn standing(&self) -> watch::Receiver<Standing> {
+    pub fn standing(&self) -> watch::Receiver<HandoverState> {
         self.0.subscribe()
     }
 
@@ -63,7 +64,7 @@ impl Handover {
     /// returning units.
     pub fn note(&self, owned: usize, released: Vec<Slot>, brings_back: bool) {
         self.0.send_if_modified(|standing| {
-            let next = Standing {
+            let next = HandoverState {
                 released,
                 owned: Some(owned),
                 brings_back,
@@ -78,7 +79,7 @@ impl Handover {
     pub async fn leave(&self) -> bool {
         self.0.send_modify(|standing| {
             standing.leaving = true;
-            // What was noted may be from long ago: the issuer looks again.
+            // The recorded count may be old, so the issuer must count again.
             standing.owned = None;
         });
         let mut standing = self.0.subscribe();

@@ -31,50 +31,50 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tollgate_core::base::ids::{Boot, NodeId, Slot};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::{LedgerTime, Mono, Received};
-use tollgate_core::catalog::SecretMac;
 use tollgate_core::ledger::{EdgeBoot, Ledger};
 use tollgate_core::model::account::AccountId;
+use tollgate_core::model::catalog::SecretMac;
 use tollgate_core::model::identity::Lookup;
 use tollgate_core::protocol::command::{Attendance, Command, PositionReply, Reply};
 use tollgate_core::protocol::estimates::EstimateAsks;
 use tollgate_core::protocol::message::{
     Demand, Held, Lease, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome, SlotAnswer,
 };
-use tollgate_core::quota::issuer::{Counts, Holdings, Issuer, Output, ResolveLease};
+use tollgate_core::quota::issuer::{Holdings, Issuer, IssuerOutput, IssuerStats, ResolveLease};
 use tollgate_core::shares::divider::{self, Divider};
 
 /// The capacity of the issuer's queue, for all edges together. While it is full, their streams are
 /// not read.
 pub const INPUTS_MAX: usize = 8192;
-/// Positions under way at once; further ones wait in the issuer, gathered by account.
+/// The most positions in flight. Further ones wait in the issuer, which merges them by account.
 pub const POSITIONS_MAX: usize = 512;
 /// How many times rate buckets are proposed. Retries are needed because a drained node transfers
 /// its leadership at the same moment.
 const HAND_OVER_ATTEMPTS: usize = 3;
-/// Between two looks at the time.
+/// The interval at which the state machines get their timeouts.
 pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
-/// Ticks between two sums over all pools, which are for metrics only.
+/// The number of ticks between two sums over all pools, which only metrics need.
 const POOLED_EVERY: u32 = 40;
-/// How long a stop waits for the ledger to take the pools back.
+/// How long a shutdown waits for the ledger to take the pools back.
 pub const DRAIN_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Where an edge's messages go: its connection's queues.
+/// The outgoing queues of an edge's connection.
 #[derive(Clone, Debug)]
 pub struct Outlet {
-    /// Number of the connection.
+    /// The number of the connection.
     pub contact: u64,
-    /// To the lease stream.
+    /// The queue of the lease stream.
     pub lease: Outgoing,
-    /// To the control stream.
+    /// The queue of the control stream.
     pub control: Outgoing,
 }
 
-/// What goes into the issuer's task.
+/// An input of the issuer's task.
 #[derive(Debug)]
 pub enum Input {
     /// An edge's connection belongs to this boot now, and speaks this protocol version.
     Connected(Boot, Outlet, u16),
-    /// The connection of this number is gone.
+    /// The connection with this number has closed.
     Disconnected(Boot, u64),
     /// See [`Lease`].
     Lease(Lease),
@@ -88,7 +88,7 @@ pub enum Input {
         mac: SecretMac,
         /// Decrypts a signing secret, if the edge asks for one.
         sealing: SealingKey,
-        /// Ledger time, where the node could prove its view when the request came.
+        /// Ledger time, if the replica was confirmed when the request arrived.
         confirmed: Option<LedgerTime>,
         /// Where the answer goes.
         outlet: Outgoing,
@@ -103,7 +103,7 @@ pub enum Input {
     Estimates(EstimateAsks),
     /// The ledger answered a position.
     Position(PositionReply),
-    /// Another node is to issue these slots.
+    /// Release these slots, because other nodes are to take them.
     Release(Vec<Slot>),
     /// Counts the held units of this account. It is answered once every connected edge has replied;
     /// see [`crate::issuer::census`].
@@ -112,7 +112,7 @@ pub enum Input {
 
 /// What the task counts, for metrics and status.
 #[derive(Debug, Default)]
-pub struct IssuerCounts {
+pub struct IssuerMetrics {
     /// Units granted.
     pub granted: AtomicU64,
     /// Units stranded in pools of ended epochs.
@@ -121,21 +121,21 @@ pub struct IssuerCounts {
     pub pooled: AtomicU64,
     /// Recalls sent.
     pub recalls: AtomicU64,
-    /// Lines of leases that stated more surrendered than their edge can have had.
+    /// Lease lines that surrendered more than their edge can have had.
     pub overstated: AtomicU64,
-    /// Requests ahead of this replica that were dropped.
+    /// Requests that were dropped while they waited for this replica to catch up.
     pub held_dropped: AtomicU64,
     /// Edges connected now.
     pub connected: AtomicU64,
-    /// Shares of rates told to edges, repeats included.
+    /// Shares sent to edges, including repeats.
     pub shares: AtomicU64,
-    /// Checks that the issuer's own buckets served.
+    /// Checks that central buckets served.
     pub served: AtomicU64,
-    /// Checks that they refused.
+    /// Checks that central buckets refused.
     pub refused: AtomicU64,
-    /// Checks that they served, and that did not pass after all.
+    /// Checks that a central bucket served but that did not pass.
     pub unused: AtomicU64,
-    /// Times that a rate was found used up.
+    /// Times that a rate became saturated.
     pub used_up: AtomicU64,
     /// Times that the shares of a rate were recalled.
     pub recalled: AtomicU64,
@@ -143,9 +143,9 @@ pub struct IssuerCounts {
     pub inherited: AtomicU64,
     /// Rates that are divided now.
     pub divided: AtomicU64,
-    /// Lease requests taken.
+    /// Lease requests received.
     pub leases: AtomicU64,
-    /// Resolves taken.
+    /// `Resolve` requests received.
     pub resolves: AtomicU64,
     /// Valid keys that were refused to an edge too old for their plan.
     pub withheld: AtomicU64,
@@ -168,16 +168,13 @@ pub struct IssuerTask {
     permits: Arc<Semaphore>,
     back: mpsc::Sender<Input>,
     handover: Handover,
-    /// Whether slots were being given up at the last look.
+    /// True if slots were being released in the previous iteration of the loop.
     gives_up: bool,
-    counts: Arc<IssuerCounts>,
+    counts: Arc<IssuerMetrics>,
     censuses: Censuses,
 }
 
-/// The name under which [`IssuerTask`] was released.
-pub type Issuing = IssuerTask;
-
-/// The queue into the task.
+/// Creates the task's input queue.
 #[must_use]
 pub fn queue() -> (mpsc::Sender<Input>, mpsc::Receiver<Input>) {
     mpsc::channel(INPUTS_MAX)
@@ -194,7 +191,7 @@ impl IssuerTask {
         proposer: Proposer,
         back: mpsc::Sender<Input>,
         handover: Handover,
-        counts: Arc<IssuerCounts>,
+        counts: Arc<IssuerMetrics>,
     ) -> Self {
         let mut issuer = Issuer::new(node, boot);
         issuer.handle_listening(clock::mono());
@@ -214,7 +211,7 @@ impl IssuerTask {
         }
     }
 
-    /// Runs until the node stops, then returns what is in pools.
+    /// Runs until the node stops, and then returns the pools to the ledger.
     pub async fn run(
         self,
         consensus: Arc<dyn Consensus>,
@@ -269,7 +266,7 @@ impl IssuerTask {
                 Ok(()) = given_up.changed() => {}
                 () = fatal.stopping() => break,
             }
-            // Not borrowed any more when the next standing is noted.
+            // The borrow must end here, because `give_up` writes to the same channel.
             let leaving = given_up.borrow_and_update().is_leaving();
             self.give_up(leaving);
             self.forward();
@@ -293,7 +290,7 @@ impl IssuerTask {
         counts.divided.store(divided, Ordering::Relaxed);
     }
 
-    /// Goes on with giving slots up: all of them where the node leaves.
+    /// Continues to release slots. If the node is `leaving`, it releases all of them.
     fn give_up(&mut self, leaving: bool) {
         let gives_up = leaving || self.issuer.is_releasing();
         // Run once more after giving up ends, so that released slots are no longer offered to other
@@ -332,7 +329,7 @@ impl IssuerTask {
             drop(self.permits.acquire().await);
             self.propose(command);
         }
-        // Every permit back means that every position has its answer or is given up.
+        // Once all permits are free, every position has been answered or has timed out.
         let all = u32::try_from(POSITIONS_MAX).unwrap_or(u32::MAX);
         loop {
             tokio::select! {
@@ -342,7 +339,7 @@ impl IssuerTask {
         }
     }
 
-    /// Has the divider do something, with what this node knows now.
+    /// Calls a method of the divider with the time and this node's current view.
     fn divide(
         &mut self,
         ledger: &Ledger,
@@ -407,8 +404,8 @@ impl IssuerTask {
                     }
                 }
                 Input::Count(account, tell) => {
-                    // A killed edge stays connected for seconds; fenced, it spends nothing and
-                    // answers nothing.
+                    // A killed edge stays connected for some seconds. Once it is fenced it can
+                    // spend nothing, so the census does not wait for it.
                     let lives = |boot: &&Boot| {
                         ledger.edge_boot(**boot) != EdgeBoot::Fenced
                             && self.issuer.may_ask(**boot, &account)
@@ -511,7 +508,7 @@ impl IssuerTask {
         self.issuer.handle_resolve(clock::mono(), ledger, &request)
     }
 
-    /// Carries out what the issuer wants.
+    /// Carries out the pending actions of the issuer and the divider, and updates the metrics.
     fn forward(&mut self) {
         while let Some(output) = self.issuer.poll() {
             self.carry_out(output);
@@ -520,7 +517,8 @@ impl IssuerTask {
             self.propose(command);
         }
         self.send_shares();
-        // The divider does not repeat buckets: they wait there rather than be dropped.
+        // The divider does not repeat a handover of buckets, so it is polled only while a permit is
+        // free.
         while self.permits.available_permits() > 0
             && let Some(command) = self.divider.poll_command()
         {
@@ -538,7 +536,7 @@ impl IssuerTask {
             }
             self.propose(command);
         }
-        let Counts {
+        let IssuerStats {
             granted,
             stranded,
             recalls,
@@ -556,7 +554,7 @@ impl IssuerTask {
         self.counts
             .connected
             .store(self.outlets.len() as u64, Ordering::Relaxed);
-        let divider::Counts {
+        let divider::DividerStats {
             shares,
             served,
             refused,
@@ -575,20 +573,20 @@ impl IssuerTask {
         self.counts.refused.store(refused, Ordering::Relaxed);
     }
 
-    fn carry_out(&self, output: Output) {
+    fn carry_out(&self, output: IssuerOutput) {
         match output {
-            Output::Answer(answer) => {
+            IssuerOutput::Answer(answer) => {
                 self.send(
                     answer.boot,
                     |outlet| &outlet.lease,
                     NodeMessage::Lease(answer),
                 );
             }
-            Output::Recall { to, recall } => {
+            IssuerOutput::Recall { to, recall } => {
                 self.send(to, |outlet| &outlet.control, NodeMessage::Recall(recall));
             }
-            Output::Propose(position) => self.propose(Command::Position(position)),
-            Output::Tick => self.propose(Command::Tick),
+            IssuerOutput::Propose(position) => self.propose(Command::Position(position)),
+            IssuerOutput::Tick => self.propose(Command::Tick),
         }
     }
 
@@ -647,10 +645,10 @@ impl IssuerTask {
             drop(permit);
             match reply {
                 Ok(Reply::Position(reply)) => {
-                    // Gone when the node stops.
+                    // The receiver is gone if the node is stopping.
                     drop(back.send(Input::Position(reply)).await);
                 }
-                // The replica has it, too: the issuer looks again when that moves on.
+                // The issuer sees the effect of these commands in the replica.
                 Ok(Reply::Tick(_) | Reply::Noted) => {}
                 Ok(other) => {
                     tracing::error!(?other, "unexpected reply from the ledger to a position");
@@ -674,7 +672,7 @@ impl IssuerTask {
     }
 }
 
-/// Waits until a moment; for ever where there is none.
+/// Waits until `due`, or for ever if it is `None`.
 async fn until(due: Option<Mono>) {
     match due {
         Some(due) => tokio::time::sleep(Duration::from_millis(due.since_ms(clock::mono()))).await,

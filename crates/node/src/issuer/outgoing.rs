@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tollgate_core::protocol::message::{
-    LeaseAnswer, NodeMessage, ResolveOutcome, SharesOutcome, SlotAnswer, SlotOutcome, SlotShares,
+    LEASE_LINES_MAX, LeaseAnswer, NodeMessage, ResolveOutcome, SharesOutcome, SlotAnswer,
+    SlotOutcome, SlotShares,
 };
-use tollgate_core::quota::lessee::LEASE_LINES_MAX;
 
 /// Messages that the issuer takes from its queue before it releases the replica's lock.
 pub const TAKEN_AT_ONCE: usize = 32;
@@ -22,16 +22,16 @@ pub const OUTGOING_MAX: usize = 1024;
 /// all.
 pub const OUTGOING_LINES_MAX: usize = 2 * TAKEN_AT_ONCE * LEASE_LINES_MAX;
 
-/// The way into the queue of one stream.
+/// The sending end of one stream's queue.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    queue: mpsc::Sender<Waiting>,
+    queue: mpsc::Sender<QueuedMessage>,
     room: Arc<Semaphore>,
 }
 
-/// A message on its way; its lines count until it is dropped.
+/// A queued message. Its lines count against the queue's limit until it is dropped.
 #[derive(Debug)]
-pub struct Waiting {
+pub struct QueuedMessage {
     /// The message.
     pub message: NodeMessage,
     _room: OwnedSemaphorePermit,
@@ -39,30 +39,34 @@ pub struct Waiting {
 
 /// The queue of one stream.
 #[must_use]
-pub fn queue() -> (Outgoing, mpsc::Receiver<Waiting>) {
+pub fn queue() -> (Outgoing, mpsc::Receiver<QueuedMessage>) {
     let (queue, waiting) = mpsc::channel(OUTGOING_MAX);
     let room = Arc::new(Semaphore::new(OUTGOING_LINES_MAX));
     (Outgoing { queue, room }, waiting)
 }
 
 impl Outgoing {
-    /// Sends if there is room; `false` where the message is dropped.
+    /// Queues a message if there is room. Returns false if it was dropped.
     #[must_use]
     pub fn try_send(&self, message: NodeMessage) -> bool {
         let room = self.room.clone().try_acquire_many_owned(lines(&message));
-        room.is_ok_and(|room| self.queue.try_send(Waiting::new(message, room)).is_ok())
+        room.is_ok_and(|room| {
+            self.queue
+                .try_send(QueuedMessage::new(message, room))
+                .is_ok()
+        })
     }
 
     /// Waits for room and queues the message. A message to a closed stream is dropped.
     pub async fn send(&self, message: NodeMessage) {
         let room = self.room.clone().acquire_many_owned(lines(&message));
         if let Ok(room) = room.await {
-            drop(self.queue.send(Waiting::new(message, room)).await);
+            drop(self.queue.send(QueuedMessage::new(message, room)).await);
         }
     }
 }
 
-impl Waiting {
+impl QueuedMessage {
     fn new(message: NodeMessage, room: OwnedSemaphorePermit) -> Self {
         Self {
             message,
@@ -71,7 +75,7 @@ impl Waiting {
     }
 }
 
-/// What a message counts for: one, and its lines.
+/// The size of a message in the queue, which is its number of lines plus one.
 fn lines(message: &NodeMessage) -> u32 {
     let leased = |part: &SlotAnswer| match &part.outcome {
         SlotOutcome::Lines { lines, .. } => 1 + lines.len(),
@@ -104,7 +108,7 @@ fn lines(message: &NodeMessage) -> u32 {
         NodeMessage::Changes { customers, .. } => customers.as_ref().map_or(0, Vec::len),
         _ => 0,
     };
-    // One that is larger than the whole room is not waited for in vain.
+    // The size is capped, because a message larger than the whole queue would wait for ever.
     u32::try_from((1 + lines).min(OUTGOING_LINES_MAX)).unwrap_or(u32::MAX)
 }
 

@@ -4,6 +4,7 @@
 //! It keeps openraft's types out of the issuer, the edge protocol and the admin API, and Raft sees
 //! their commands only as bytes. [`Proposer`] adds the encoding of commands and replies.
 
+use crate::raft_types::batch::COMMAND_BYTES_MAX;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,15 +14,12 @@ use tollgate_core::base::ids::NodeId;
 use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_wire::codec;
 
-/// The maximum size of an encoded command, so that it fits a log entry of 64 KiB.
-pub const COMMAND_BYTES_MAX: usize = 60 * 1024;
-
 /// How long a proposal is waited for before its outcome counts as unknown.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Where Raft stands, as this node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct RaftStatus {
     /// Raft's term.
     pub term: u64,
     /// The leader of this term, once known.
@@ -108,7 +106,7 @@ pub trait Consensus: Send + Sync + 'static {
     fn confirm(&self, question: Vec<u8>) -> BoxFuture<'_, Result<Confirmed, ConfirmError>>;
 
     /// Follows where Raft stands.
-    fn standing(&self) -> watch::Receiver<Standing>;
+    fn standing(&self) -> watch::Receiver<RaftStatus>;
 
     /// Follows the index of the last entry applied here.
     fn applied(&self) -> watch::Receiver<Option<u64>>;

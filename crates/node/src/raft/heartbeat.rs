@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::consensus::Standing;
-use super::settings::Settings;
+use super::Raft;
+use super::consensus::RaftStatus;
+use super::settings::RaftSettings;
 use super::transport::Transport;
-use super::types::Raft;
 
 /// Runs until the node stops.
 pub(super) async fn run(
     raft: Raft,
     transport: Arc<dyn Transport>,
-    settings: Settings,
-    standing: watch::Receiver<Standing>,
+    settings: RaftSettings,
+    standing: watch::Receiver<RaftStatus>,
     mut stopping: watch::Receiver<bool>,
 ) {
     let interval = Duration::from_millis(settings.heartbeat_ms);
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_round_trip_near_the_maximum_is_reported_once_with_the_settings_to_raise() {
-        let mut distant = DistantPeers::new(Settings::default().round_trip_max());
+        let mut distant = DistantPeers::new(RaftSettings::default().round_trip_max());
         let mut observe = |node, ms| distant.observe(node, Duration::from_millis(ms));
         assert_eq!(observe(2, 100), None);
         assert_eq!(observe(2, 150), None);

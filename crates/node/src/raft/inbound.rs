@@ -20,14 +20,15 @@ use tollgate_core::base::ids::NodeId;
 use tollgate_wire::frame::{COALESCE_MAX, Class};
 use tollgate_wire::quic::{Accepted, CloseCode, Connection, Framed};
 
-use super::message::{self, Answer, Call, SnapshotAnswer, SnapshotStart};
-use super::node::Hooks;
-use super::progress::Progress;
-use super::proposer::Queue;
+use super::Raft;
+use super::message::{self, RaftAnswer, RaftCall, SnapshotAnswer, SnapshotStart};
+use super::node::RaftHooks;
+use super::progress::IncomingSnapshot;
+use super::proposer::ProposalQueue;
 use super::quic::{NUMBER_BYTES, SNAPSHOT_PIECE_BYTES, take_number};
-use super::types::{AppendRequest, Raft, Snapshot, Vote};
 use crate::raft::consensus::{OnConfirm, Transfer};
-use crate::storage::{SnapshotFile, StoreError};
+use crate::raft_types::{AppendRequest, Vote};
+use crate::storage::{Snapshot, SnapshotFile, StoreError};
 
 /// How many calls of one stream are handled at once. Further calls wait in the stream.
 pub(crate) const ANSWERING_MAX: usize = 256;
@@ -48,8 +49,8 @@ pub(crate) type IncomingPath = Arc<dyn Fn() -> PathBuf + Send + Sync>;
 #[derive(Clone)]
 pub struct Inbound {
     pub(crate) raft: Raft,
-    pub(crate) queue: Queue,
-    pub(crate) hooks: Hooks,
+    pub(crate) queue: ProposalQueue,
+    pub(crate) hooks: RaftHooks,
     pub(crate) incoming: IncomingPath,
     pub(crate) transfer: watch::Sender<Transfer>,
 }
@@ -139,55 +140,60 @@ impl Inbound {
     /// Starts handling one call. Forwarded commands are queued before this returns, so they keep
     /// their order.
     pub fn handle(&self, peer: u64, class: Class, payload: &[u8]) -> BoxFuture<'static, Vec<u8>> {
-        let answer: BoxFuture<'static, Answer> = match message::decode::<Call>(payload) {
-            Err(words) => Box::pin(std::future::ready(Answer::Failed(words))),
+        let answer: BoxFuture<'static, RaftAnswer> = match message::decode::<RaftCall>(payload) {
+            Err(words) => Box::pin(std::future::ready(RaftAnswer::Failed(words))),
             Ok(call) => match refuse(&call, peer, class) {
                 Some(words) => {
                     tracing::warn!(peer, words, "rejected a call from another node");
-                    Box::pin(std::future::ready(Answer::Failed(words)))
+                    Box::pin(std::future::ready(RaftAnswer::Failed(words)))
                 }
                 None => self.begin(peer, call),
             },
         };
         Box::pin(async move {
-            let failed = |words| message::encode(&Answer::Failed(words)).unwrap_or_default();
+            let failed = |words| message::encode(&RaftAnswer::Failed(words)).unwrap_or_default();
             message::encode(&answer.await).unwrap_or_else(failed)
         })
     }
 
-    fn begin(&self, peer: u64, call: Call) -> BoxFuture<'static, Answer> {
+    fn begin(&self, peer: u64, call: RaftCall) -> BoxFuture<'static, RaftAnswer> {
         let raft = self.raft.clone();
-        fn answer<T, E: std::fmt::Display>(result: Result<T, E>, wrap: fn(T) -> Answer) -> Answer {
-            result.map_or_else(|error| Answer::Failed(error.to_string()), wrap)
+        fn answer<T, E: std::fmt::Display>(
+            result: Result<T, E>,
+            wrap: fn(T) -> RaftAnswer,
+        ) -> RaftAnswer {
+            result.map_or_else(|error| RaftAnswer::Failed(error.to_string()), wrap)
         }
         match call {
-            Call::Append(request) => {
-                Box::pin(async move { answer(raft.append_entries(request).await, Answer::Append) })
+            RaftCall::Append(request) => {
+                Box::pin(
+                    async move { answer(raft.append_entries(request).await, RaftAnswer::Append) },
+                )
             }
-            Call::Vote(request) => {
-                Box::pin(async move { answer(raft.vote(request).await, Answer::Vote) })
+            RaftCall::Vote(request) => {
+                Box::pin(async move { answer(raft.vote(request).await, RaftAnswer::Vote) })
             }
-            Call::PreVote(request) => {
-                Box::pin(async move { answer(raft.pre_vote(request).await, Answer::Vote) })
+            RaftCall::PreVote(request) => {
+                Box::pin(async move { answer(raft.pre_vote(request).await, RaftAnswer::Vote) })
             }
-            Call::TransferLeader(request) => Box::pin(async move {
+            RaftCall::TransferLeader(request) => Box::pin(async move {
                 answer(
                     raft.handle_transfer_leader(request).await,
-                    Answer::TransferLeader,
+                    RaftAnswer::TransferLeader,
                 )
             }),
-            Call::Confirm(question) => {
+            RaftCall::Confirm(question) => {
                 let inbound = self.clone();
                 Box::pin(async move {
                     match inbound.confirm(NodeId(peer), &question).await {
-                        Ok((index, said)) => Answer::Confirmed(index, ByteBuf::from(said)),
-                        Err(words) => Answer::Failed(words),
+                        Ok((index, said)) => RaftAnswer::Confirmed(index, ByteBuf::from(said)),
+                        Err(words) => RaftAnswer::Failed(words),
                     }
                 })
             }
-            Call::Forward(commands) => {
+            RaftCall::Forward(commands) => {
                 let fates = self.queue.take_forwarded(commands);
-                Box::pin(async move { Answer::Forwarded(fates.await) })
+                Box::pin(async move { RaftAnswer::Forwarded(fates.await) })
             }
         }
     }
@@ -221,14 +227,14 @@ impl Inbound {
         if start.bytes > SNAPSHOT_BYTES_MAX {
             return Err(format!("protocol: a snapshot of {} bytes", start.bytes));
         }
-        let mut progress = Progress::begin(Instant::now(), start.bytes, &self.transfer);
+        let mut progress = IncomingSnapshot::begin(Instant::now(), start.bytes, &self.transfer);
         tracing::info!(
             from = peer,
             bytes = start.bytes,
             "started receiving a snapshot"
         );
         let path = (self.incoming)();
-        let mut part = Part::create(path).map_err(|error| error.to_string())?;
+        let mut part = PartialSnapshot::create(path).map_err(|error| error.to_string())?;
         loop {
             let piece = tokio::time::timeout(PIECE_DEADLINE, reader.next())
                 .await
@@ -273,9 +279,9 @@ impl Inbound {
 
     async fn install(
         &self,
-        part: Part,
+        part: PartialSnapshot,
         start: SnapshotStart,
-    ) -> Result<super::types::SnapshotResponse, String> {
+    ) -> Result<crate::raft_types::SnapshotResponse, String> {
         if part.bytes != start.bytes {
             return Err(format!("{} of {} bytes arrived", part.bytes, start.bytes));
         }
@@ -296,14 +302,14 @@ impl Inbound {
 }
 
 /// A snapshot file that is being received; removed unless it was finished.
-struct Part {
+struct PartialSnapshot {
     path: PathBuf,
     file: Option<std::fs::File>,
     bytes: u64,
     finished: bool,
 }
 
-impl Part {
+impl PartialSnapshot {
     fn create(path: PathBuf) -> std::io::Result<Self> {
         let file = Some(std::fs::File::create(&path)?);
         Ok(Self {
@@ -335,7 +341,7 @@ impl Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for PartialSnapshot {
     fn drop(&mut self) {
         if !self.finished {
             // The next start removes what is left of it.
@@ -362,13 +368,14 @@ fn refuse_later_commit(request: &AppendRequest) -> Option<String> {
 }
 
 /// Why a call may not come from this peer or on this stream.
-fn refuse(call: &Call, peer: u64, class: Class) -> Option<String> {
+fn refuse(call: &RaftCall, peer: u64, class: Class) -> Option<String> {
     let fits = match call {
-        Call::Append(_) => matches!(class, Class::Append | Class::Control),
-        Call::Forward(_) => class == Class::Forward,
-        Call::Vote(_) | Call::PreVote(_) | Call::TransferLeader(_) | Call::Confirm(_) => {
-            class == Class::Control
-        }
+        RaftCall::Append(_) => matches!(class, Class::Append | Class::Control),
+        RaftCall::Forward(_) => class == Class::Forward,
+        RaftCall::Vote(_)
+        | RaftCall::PreVote(_)
+        | RaftCall::TransferLeader(_)
+        | RaftCall::Confirm(_) => class == Class::Control,
     };
     if !fits {
         return Some(format!(
@@ -376,19 +383,19 @@ fn refuse(call: &Call, peer: u64, class: Class) -> Option<String> {
         ));
     }
     match call {
-        Call::Append(request) => {
+        RaftCall::Append(request) => {
             refuse_vote(&request.vote, peer).or_else(|| refuse_later_commit(request))
         }
-        Call::Vote(request) | Call::PreVote(request) => refuse_vote(&request.vote, peer),
-        Call::TransferLeader(request) => refuse_vote(request.from_leader(), peer),
-        Call::Confirm(_) | Call::Forward(_) => None,
+        RaftCall::Vote(request) | RaftCall::PreVote(request) => refuse_vote(&request.vote, peer),
+        RaftCall::TransferLeader(request) => refuse_vote(request.from_leader(), peer),
+        RaftCall::Confirm(_) | RaftCall::Forward(_) => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::LogId;
+    use crate::raft_types::LogId;
 
     #[test]
     fn an_append_with_a_commit_of_a_later_term_is_rejected() {
@@ -399,7 +406,7 @@ mod tests {
                 entries: Vec::new(),
                 leader_commit: committed_term.map(|term| LogId::new_term_index(term, 9)),
             };
-            refuse(&Call::Append(request), 1, Class::Append)
+            refuse(&RaftCall::Append(request), 1, Class::Append)
         };
         assert_eq!([None, Some(2), Some(3)].map(refusal), [None, None, None]);
         assert!(refusal(Some(4)).unwrap().contains("later term 4"));

@@ -27,7 +27,7 @@ pub struct Members {
 
 /// Why a node is not added or removed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum MemberRefusal {
     /// It is there already.
     #[error("node {0} is already a member")]
     IsMember(NodeId),
@@ -92,7 +92,7 @@ impl Members {
     /// True if the live voters form a quorum without `node`.
     #[must_use]
     pub fn can_lose(&self, node: NodeId) -> bool {
-        !matches!(self.may_remove(node), Err(Refusal::NoMajority { .. }))
+        !matches!(self.may_remove(node), Err(MemberRefusal::NoMajority { .. }))
     }
 
     /// Chooses a successor for `leader`: the live voter that ranks first by `fitness`.
@@ -108,19 +108,19 @@ impl Members {
     /// boot.
     ///
     /// # Errors
-    /// [`Refusal`]: nothing may change.
-    pub fn may_add(&self, node: NodeId, was_started: bool) -> Result<(), Refusal> {
+    /// [`MemberRefusal`]: nothing may change.
+    pub fn may_add(&self, node: NodeId, was_started: bool) -> Result<(), MemberRefusal> {
         if self.contains(node) {
-            return Err(Refusal::IsMember(node));
+            return Err(MemberRefusal::IsMember(node));
         }
         if was_started {
-            return Err(Refusal::WasMember(node));
+            return Err(MemberRefusal::WasMember(node));
         }
         if let Some(other) = self.learners.first() {
-            return Err(Refusal::UnderWay(*other));
+            return Err(MemberRefusal::UnderWay(*other));
         }
         if self.voters.len() >= MEMBERS_MAX {
-            return Err(Refusal::TooMany);
+            return Err(MemberRefusal::TooMany);
         }
         Ok(())
     }
@@ -129,41 +129,41 @@ impl Members {
     /// issuing units.
     ///
     /// # Errors
-    /// [`Refusal`]: it goes on issuing.
-    pub fn may_drain(&self, node: NodeId, drained: &BTreeSet<NodeId>) -> Result<(), Refusal> {
+    /// [`MemberRefusal`]: it goes on issuing.
+    pub fn may_drain(&self, node: NodeId, drained: &BTreeSet<NodeId>) -> Result<(), MemberRefusal> {
         if !self.contains(node) {
-            return Err(Refusal::NoMember(node));
+            return Err(MemberRefusal::NoMember(node));
         }
         let issues = |other: &NodeId| *other != node && !drained.contains(other);
         if self.voters.iter().any(issues) {
             Ok(())
         } else {
-            Err(Refusal::LastIssuer)
+            Err(MemberRefusal::LastIssuer)
         }
     }
 
     /// Judges a removal. One that has no vote yet may always go.
     ///
     /// # Errors
-    /// [`Refusal`]: nothing may change.
-    pub fn may_remove(&self, node: NodeId) -> Result<(), Refusal> {
+    /// [`MemberRefusal`]: nothing may change.
+    pub fn may_remove(&self, node: NodeId) -> Result<(), MemberRefusal> {
         if self.learners.contains(&node) {
             return Ok(());
         }
         if !self.voters.contains(&node) {
-            return Err(Refusal::NoMember(node));
+            return Err(MemberRefusal::NoMember(node));
         }
         if let Some(other) = self.learners.first() {
-            return Err(Refusal::UnderWay(*other));
+            return Err(MemberRefusal::UnderWay(*other));
         }
         let left = self.voters.len() - 1;
         if left < MEMBERS_MIN {
-            return Err(Refusal::TooFew);
+            return Err(MemberRefusal::TooFew);
         }
         let is_silent = |other: &&NodeId| **other != node && !self.live.contains(other);
         let silent: Vec<NodeId> = self.voters.iter().filter(is_silent).copied().collect();
         if left - silent.len() <= left / 2 {
-            return Err(Refusal::NoMajority { left, silent });
+            return Err(MemberRefusal::NoMajority { left, silent });
         }
         Ok(())
     }
@@ -187,10 +187,10 @@ mod tests {
         let three = members(&[1, 2, 4], &[], &[1, 2, 4]);
         let may = |node, was_started| three.may_add(NodeId(node), was_started);
         assert_eq!(may(5, false), Ok(()));
-        assert_eq!(may(4, true), Err(Refusal::IsMember(NodeId(4))));
-        assert_eq!(may(3, true), Err(Refusal::WasMember(NodeId(3))));
+        assert_eq!(may(4, true), Err(MemberRefusal::IsMember(NodeId(4))));
+        assert_eq!(may(3, true), Err(MemberRefusal::WasMember(NodeId(3))));
         let five = members(&[1, 2, 3, 4, 5], &[], &[1, 2, 3]);
-        assert_eq!(five.may_add(NodeId(6), false), Err(Refusal::TooMany));
+        assert_eq!(five.may_add(NodeId(6), false), Err(MemberRefusal::TooMany));
     }
 
     #[test]
@@ -217,16 +217,16 @@ mod tests {
         };
         assert_eq!(may(1, &[]), Ok(()));
         assert_eq!(may(1, &[3]), Ok(()));
-        assert_eq!(may(1, &[2, 3]), Err(Refusal::LastIssuer));
+        assert_eq!(may(1, &[2, 3]), Err(MemberRefusal::LastIssuer));
         assert_eq!(may(1, &[1, 2]), Ok(()), "it is already");
         assert_eq!(may(4, &[1, 2]), Ok(()), "it issues nothing yet");
-        assert_eq!(may(5, &[]), Err(Refusal::NoMember(NodeId(5))));
+        assert_eq!(may(5, &[]), Err(MemberRefusal::NoMember(NodeId(5))));
     }
 
     #[test]
     fn one_change_comes_after_another_and_what_has_no_vote_may_go() {
         let joining = members(&[1, 2], &[4], &[1, 2]);
-        let under_way = Err(Refusal::UnderWay(NodeId(4)));
+        let under_way = Err(MemberRefusal::UnderWay(NodeId(4)));
         assert_eq!(joining.may_add(NodeId(5), false), under_way);
         assert_eq!(joining.may_remove(NodeId(2)), under_way);
         assert_eq!(joining.may_remove(NodeId(4)), Ok(()));
@@ -240,15 +240,15 @@ mod tests {
         assert_eq!(may(&[1, 2, 3], &[1, 2], 3), Ok(()));
         let stuck = |left, silent: &[u64]| {
             let silent = silent.iter().copied().map(NodeId).collect();
-            Err(Refusal::NoMajority { left, silent })
+            Err(MemberRefusal::NoMajority { left, silent })
         };
         assert_eq!(may(&[1, 2, 3], &[1, 2], 2), stuck(2, &[3]));
         assert_eq!(may(&[1, 2, 3, 4, 5], &[1, 2, 3], 4), Ok(()));
         assert_eq!(may(&[1, 2, 3, 4, 5], &[1, 2, 3], 3), stuck(4, &[4, 5]));
-        assert_eq!(may(&[1, 2], &[1, 2], 2), Err(Refusal::TooFew));
+        assert_eq!(may(&[1, 2], &[1, 2], 2), Err(MemberRefusal::TooFew));
         assert_eq!(
             may(&[1, 2, 3], &[1, 2, 3], 7),
-            Err(Refusal::NoMember(NodeId(7)))
+            Err(MemberRefusal::NoMember(NodeId(7)))
         );
     }
 }

@@ -13,14 +13,14 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{BasicNode, EntryPayload, Instant, Precondition};
 use tollgate_core::base::ids::NodeId;
 
-use super::RaftNode;
-use super::node::Metrics;
+use super::node::RaftMetrics;
 use super::settings::SNAPSHOT_DEADLINE_MS;
-use super::types::{Membership, Raft};
+use super::{Raft, RaftNode};
 use crate::base::fatal::Fatal;
 use crate::machine::SharedLedger;
 use crate::raft::consensus::Consensus;
-use crate::raft::members::{Members, Refusal};
+use crate::raft::members::{MemberRefusal, Members};
+use crate::raft_types::Membership;
 
 /// A member that does not respond to the leader within this time counts as dead. It spans several
 /// heartbeats.
@@ -54,7 +54,7 @@ pub struct Heir {
 pub enum ChangeError {
     /// They may not change so.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] MemberRefusal),
     /// This node is not the leader, or has lost its quorum.
     #[error("this node is not the leader")]
     NotLeader,
@@ -75,7 +75,7 @@ impl RaftNode {
     /// with the longest log. Waits up to a second for a ready one. Returns `None` if this node is
     /// not the leader or no other voter responds.
     pub async fn heir(&self, drained: &BTreeSet<NodeId>) -> Option<Heir> {
-        let heir = |members: &Members, now: &Metrics| {
+        let heir = |members: &Members, now: &RaftMetrics| {
             let agreed = now.local_committed.map(|id| id.index);
             let is_ready = |node| matched(now, node) >= agreed && !drained.contains(&node);
             let fitness = |node| (is_ready(node), matched(now, node));
@@ -83,8 +83,9 @@ impl RaftNode {
             let is_ready = is_ready(node);
             Some(Heir { node, is_ready })
         };
-        let found =
-            |members: &Members, now: &Metrics| heir(members, now).is_some_and(|heir| heir.is_ready);
+        let found = |members: &Members, now: &RaftMetrics| {
+            heir(members, now).is_some_and(|heir| heir.is_ready)
+        };
         let (members, now) = hear(self.raft(), found).await?;
         heir(&members, &now)
     }
@@ -142,8 +143,8 @@ impl RaftNode {
 /// responded earlier may have died since.
 async fn hear(
     raft: &Raft,
-    suffice: impl Fn(&Members, &Metrics) -> bool,
-) -> Option<(Members, Metrics)> {
+    suffice: impl Fn(&Members, &RaftMetrics) -> bool,
+) -> Option<(Members, RaftMetrics)> {
     let asked = tokio::time::Instant::now();
     let mut metrics = raft.metrics();
     let answers = async {
@@ -164,7 +165,7 @@ async fn hear(
 }
 
 /// Returns the members. Those that responded in the last `within` count as live.
-fn members(metrics: &Metrics, within: Duration) -> Option<Members> {
+fn members(metrics: &RaftMetrics, within: Duration) -> Option<Members> {
     let heard = metrics.heartbeat.as_ref()?;
     let membership = metrics.membership_config.membership();
     let is_live = |node: &u64| {
@@ -184,7 +185,7 @@ fn members(metrics: &Metrics, within: Duration) -> Option<Members> {
 }
 
 /// Up to where a node has the leader's log, by its last answer.
-fn matched(metrics: &Metrics, node: NodeId) -> Option<u64> {
+fn matched(metrics: &RaftMetrics, node: NodeId) -> Option<u64> {
     let replicated = metrics.replication.as_ref()?;
     let last = replicated.get(&node.0).copied().flatten();
     last.map(|id| id.index)
@@ -193,7 +194,7 @@ fn matched(metrics: &Metrics, node: NodeId) -> Option<u64> {
 /// True if this node is the leader and a member lacks entries up to `index`. A member does not
 /// respond while it installs a snapshot, so it is ignored only once it has been silent for longer
 /// than a snapshot may take.
-pub(super) fn is_one_behind(metrics: &Metrics, index: u64) -> bool {
+pub(super) fn is_one_behind(metrics: &RaftMetrics, index: u64) -> bool {
     let heard = members(metrics, Duration::from_millis(SNAPSHOT_DEADLINE_MS));
     let lacks = |node: &NodeId| node.0 != metrics.id && matched(metrics, *node) < Some(index);
     heard.is_some_and(|members| members.live.iter().any(lacks))
@@ -203,11 +204,11 @@ pub(super) fn is_one_behind(metrics: &Metrics, index: u64) -> bool {
 /// changes meanwhile.
 async fn change(
     raft: &Raft,
-    judge: impl Fn(&Members) -> Result<(), Refusal>,
+    judge: impl Fn(&Members) -> Result<(), MemberRefusal>,
     edit: impl FnOnce(&mut BTreeSet<u64>, &mut BTreeMap<u64, BasicNode>),
 ) -> Result<(), ChangeError> {
     let lacks_answers =
-        |members: &Members| matches!(judge(members), Err(Refusal::NoMajority { .. }));
+        |members: &Members| matches!(judge(members), Err(MemberRefusal::NoMajority { .. }));
     let heard = hear(raft, |members, _| !lacks_answers(members)).await;
     let (members, metrics) = heard.ok_or(ChangeError::NotLeader)?;
     // Without a quorum the leader pauses its heartbeats, so the silence of others means nothing.
@@ -269,7 +270,7 @@ pub async fn give_votes(node: RaftNode, ledger: SharedLedger, fatal: Fatal) {
 }
 
 /// Finds a live non-voter that has nearly caught up with this node, which must be the leader.
-fn with_the_log(metrics: &Metrics) -> Option<NodeId> {
+fn with_the_log(metrics: &RaftMetrics) -> Option<NodeId> {
     let members = members(metrics, LIVE_WITHIN)?;
     let last = metrics.last_log_index?;
     let has_it = |node: &&NodeId| {

@@ -15,13 +15,13 @@ use openraft::network::{Backoff, RPCOption};
 use openraft::{BasicNode, OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tollgate_wire::frame::Class;
 
-use super::message::{self, Answer, Call, SnapshotAnswer, SnapshotStart};
+use super::message::{self, RaftAnswer, RaftCall, SnapshotAnswer, SnapshotStart};
 use super::transport::{CallError, Peer, Transport};
-use super::types::{
-    AppendRequest, AppendResponse, Snapshot, SnapshotResponse, TransferRequest, TransferResponse,
-    TypeConfig, Vote, VoteRequest, VoteResponse,
+use crate::raft_types::{
+    AppendRequest, AppendResponse, SnapshotResponse, TransferRequest, TransferResponse, TypeConfig,
+    Vote, VoteRequest, VoteResponse,
 };
-use crate::storage::SnapshotFile;
+use crate::storage::{Snapshot, SnapshotFile};
 
 /// The timeout for an append with entries, which waits for the peer's disk. openraft would allow
 /// only one heartbeat interval, and would keep resending the same entries to a slow disk.
@@ -41,7 +41,7 @@ pub(crate) struct Factory {
 }
 
 /// A client for one peer.
-pub(crate) struct Client {
+pub(crate) struct PeerClient {
     own: u64,
     peer: Peer,
     class: Class,
@@ -51,8 +51,8 @@ pub(crate) struct Client {
 }
 
 impl Factory {
-    fn client(&self, target: u64, node: &BasicNode, class: Class) -> Client {
-        Client {
+    fn client(&self, target: u64, node: &BasicNode, class: Class) -> PeerClient {
+        PeerClient {
             own: self.own,
             peer: Peer {
                 node: target,
@@ -66,23 +66,23 @@ impl Factory {
 }
 
 impl RaftNetworkFactory<TypeConfig> for Factory {
-    type Network = Client;
+    type Network = PeerClient;
 
-    async fn new_client(&mut self, target: u64, node: &BasicNode) -> Client {
+    async fn new_client(&mut self, target: u64, node: &BasicNode) -> PeerClient {
         self.client(target, node, Class::Append)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Client {
+    async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> PeerClient {
         self.client(target, node, Class::Control)
     }
 }
 
 type CallResult<T> = Result<T, RPCError<TypeConfig>>;
 
-impl Client {
+impl PeerClient {
     /// Logs when a peer stops responding and when it returns. openraft would log every failed
     /// heartbeat.
-    fn note_heartbeat(&mut self, called: &CallResult<Answer>) {
+    fn note_heartbeat(&mut self, called: &CallResult<RaftAnswer>) {
         let (node, missed) = (self.peer.node, self.missed);
         self.missed = if called.is_ok() { 0 } else { missed + 1 };
         match (called, missed) {
@@ -101,9 +101,9 @@ impl Client {
         &self,
         class: Class,
         kind: RPCTypes,
-        call: &Call,
+        call: &RaftCall,
         deadline: Duration,
-    ) -> CallResult<Answer> {
+    ) -> CallResult<RaftAnswer> {
         let payload = message::encode(call).map_err(NetworkError::from_string)?;
         let called = self
             .transport
@@ -120,7 +120,7 @@ impl Client {
             }),
         })?;
         match message::decode(&answer).map_err(NetworkError::from_string)? {
-            Answer::Failed(words) => Err(Unreachable::from_string(words).into()),
+            RaftAnswer::Failed(words) => Err(Unreachable::from_string(words).into()),
             answer => Ok(answer),
         }
     }
@@ -131,12 +131,12 @@ fn deadline_of(option: &RPCOption) -> Duration {
     option.hard_ttl().saturating_sub(DEADLINE_MARGIN)
 }
 
-fn unexpected(answer: &Answer) -> RPCError<TypeConfig> {
+fn unexpected(answer: &RaftAnswer) -> RPCError<TypeConfig> {
     let words = format!("the response does not match the request: {answer:?}");
     NetworkError::from_string(words).into()
 }
 
-impl RaftNetworkV2<TypeConfig> for Client {
+impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(
@@ -149,7 +149,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         } else {
             APPEND_DEADLINE
         };
-        let call = Call::Append(rpc);
+        let call = RaftCall::Append(rpc);
         let called = self
             .call(self.class, RPCTypes::AppendEntries, &call, deadline)
             .await;
@@ -157,29 +157,29 @@ impl RaftNetworkV2<TypeConfig> for Client {
             self.note_heartbeat(&called);
         }
         match called? {
-            Answer::Append(response) => Ok(response),
+            RaftAnswer::Append(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
 
     async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> CallResult<VoteResponse> {
-        let call = Call::Vote(rpc);
+        let call = RaftCall::Vote(rpc);
         match self
             .call(Class::Control, RPCTypes::Vote, &call, deadline_of(&option))
             .await?
         {
-            Answer::Vote(response) => Ok(response),
+            RaftAnswer::Vote(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> CallResult<VoteResponse> {
-        let call = Call::PreVote(rpc);
+        let call = RaftCall::PreVote(rpc);
         match self
             .call(Class::Control, RPCTypes::Vote, &call, deadline_of(&option))
             .await?
         {
-            Answer::Vote(response) => Ok(response),
+            RaftAnswer::Vote(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
@@ -228,7 +228,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         req: TransferRequest,
         option: RPCOption,
     ) -> CallResult<TransferResponse> {
-        let call = Call::TransferLeader(req);
+        let call = RaftCall::TransferLeader(req);
         match self
             .call(
                 Class::Control,
@@ -238,7 +238,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             )
             .await?
         {
-            Answer::TransferLeader(response) => Ok(response),
+            RaftAnswer::TransferLeader(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }

@@ -18,30 +18,30 @@ use tollgate_core::base::time::LedgerTime;
 use tollgate_http::metrics::Histogram;
 use tollgate_wire::frame::Class;
 
-use super::heartbeat;
 use super::inbound::{Inbound, READ_INDEX_DEADLINE};
 use super::membership::is_one_behind;
-use super::message::{self, Answer, Call};
+use super::message::{self, RaftAnswer, RaftCall};
 use super::network::Factory;
-use super::proposer::{self, Leader, Proposer, Queue};
+use super::proposer::{self, Leader, ProposalQueue, ProposerTask};
+use super::{Raft, heartbeat};
 
-use super::settings::{Settings, SettingsError, intervals_between_snapshots};
+use super::settings::{RaftSettings, SettingsError, intervals_between_snapshots};
 use super::transport::{Peer, Transport};
-use super::types::{Raft, TypeConfig};
 use crate::base::fatal;
 use crate::raft::consensus::{
-    ConfirmError, Confirmed, Consensus, OnConfirm, ProposeError, Standing, Transfer,
+    ConfirmError, Confirmed, Consensus, OnConfirm, ProposeError, RaftStatus, Transfer,
 };
+use crate::raft_types::TypeConfig;
 use crate::storage::Store;
 
-pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(super) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
 
 /// How often the log's size is looked at, and storage for a failure.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What Raft is given by the rest of the node.
 #[derive(Clone)]
-pub struct Hooks {
+pub struct RaftHooks {
     /// The guarded clock that stamps entries; asked on the leader only.
     pub time: Arc<dyn Fn() -> LedgerTime + Send + Sync>,
     /// What the leader says to a confirmation, once it has proved its leadership.
@@ -62,18 +62,18 @@ pub enum StartError {
 /// A running Raft node. Clones share the same state.
 #[derive(Clone)]
 pub struct RaftNode {
-    shared: Arc<Shared>,
+    shared: Arc<RaftShared>,
 }
 
-struct Shared {
+struct RaftShared {
     own: u64,
     raft: Raft,
     inbound: Inbound,
-    queue: Queue,
+    queue: ProposalQueue,
     commit_duration: Histogram,
     transport: Arc<dyn Transport>,
     leader: watch::Receiver<Leader>,
-    standing: watch::Receiver<Standing>,
+    standing: watch::Receiver<RaftStatus>,
     applied: watch::Receiver<Option<u64>>,
     fatal: watch::Receiver<Option<String>>,
     stop: watch::Sender<bool>,
@@ -91,8 +91,8 @@ impl RaftNode {
         own: u64,
         store: Arc<Store>,
         transport: Arc<dyn Transport>,
-        settings: &'a Settings,
-        hooks: Hooks,
+        settings: &'a RaftSettings,
+        hooks: RaftHooks,
     ) -> BoxFuture<'a, Result<Self, StartError>> {
         Box::pin(async move {
             let config = settings.config(cluster)?;
@@ -105,9 +105,9 @@ impl RaftNode {
             let raft = Raft::new(own, config, factory, log, state)
                 .await
                 .map_err(|error| StartError::Raft(error.to_string()))?;
-            let (queue, incoming) = Queue::new(store.command_check());
+            let (queue, incoming) = ProposalQueue::new(store.command_check());
             let (stop, stopping) = watch::channel(false);
-            let (standing_sender, standing) = watch::channel(Standing::default());
+            let (standing_sender, standing) = watch::channel(RaftStatus::default());
             let (leader_sender, leader) = watch::channel(Leader::Unknown);
             let (fatal_sender, fatal) = watch::channel(None);
             let mut tasks = JoinSet::new();
@@ -138,7 +138,7 @@ impl RaftNode {
             );
             tasks.spawn(guard("the heartbeat timer", Box::pin(beating)));
             let commit_duration = Histogram::new(proposer::COMMIT_BUCKETS);
-            let proposer = Proposer {
+            let proposer = ProposerTask {
                 raft: raft.clone(),
                 transport: transport.clone(),
                 hooks: hooks.clone(),
@@ -154,7 +154,7 @@ impl RaftNode {
                 incoming: Arc::new(move || store.incoming_path()),
                 transfer: watch::Sender::default(),
             };
-            let shared = Shared {
+            let shared = RaftShared {
                 own,
                 raft,
                 inbound,
@@ -248,8 +248,8 @@ impl RaftNode {
     /// Has a command agreed on and applied; its encoded reply.
     ///
     /// # Errors
-    /// [`proposer::ProposeError`]: what was certainly not taken, and what has an unknown outcome.
-    pub async fn propose(&self, command: Vec<u8>) -> Result<Vec<u8>, proposer::ProposeError> {
+    /// [`proposer::RaftProposeError`]: what was certainly not taken, and what has an unknown outcome.
+    pub async fn propose(&self, command: Vec<u8>) -> Result<Vec<u8>, proposer::RaftProposeError> {
         self.shared.queue.submit(command, Duration::ZERO).await
     }
 
@@ -280,7 +280,7 @@ impl RaftNode {
                     .map_err(ConfirmError)
             }
             Leader::There(peer) => {
-                let call = Call::Confirm(serde_bytes::ByteBuf::from(question));
+                let call = RaftCall::Confirm(serde_bytes::ByteBuf::from(question));
                 let payload = message::encode(&call).map_err(ConfirmError)?;
                 let deadline = READ_INDEX_DEADLINE + LOOK_INTERVAL;
                 let called = self
@@ -290,11 +290,11 @@ impl RaftNode {
                     .await;
                 let answer = called.map_err(|error| ConfirmError(error.to_string()))?;
                 match message::decode(&answer).map_err(ConfirmError)? {
-                    Answer::Confirmed(read_index, answer) => Ok(Confirmed {
+                    RaftAnswer::Confirmed(read_index, answer) => Ok(Confirmed {
                         read_index,
                         answer: answer.into_vec(),
                     }),
-                    Answer::Failed(words) => Err(ConfirmError(words)),
+                    RaftAnswer::Failed(words) => Err(ConfirmError(words)),
                     other => Err(ConfirmError(format!(
                         "the response does not match the request: {other:?}"
                     ))),
@@ -313,15 +313,17 @@ impl Consensus for RaftNode {
         let reply = self.shared.queue.submit(command, patience);
         Box::pin(async move {
             reply.await.map_err(|error| match error {
-                proposer::ProposeError::UnknownFate(words) => ProposeError::UnknownFate(words),
-                proposer::ProposeError::TooLarge { found, limit } => {
+                proposer::RaftProposeError::UnknownFate(words) => ProposeError::UnknownFate(words),
+                proposer::RaftProposeError::TooLarge { found, limit } => {
                     ProposeError::TooLarge { found, limit }
                 }
-                proposer::ProposeError::Stopped => ProposeError::Stopped,
-                error @ (proposer::ProposeError::NotLeader { .. }
-                | proposer::ProposeError::NotTaken(_)
-                | proposer::ProposeError::Unreadable(_)
-                | proposer::ProposeError::Overloaded) => ProposeError::NotTaken(error.to_string()),
+                proposer::RaftProposeError::Stopped => ProposeError::Stopped,
+                error @ (proposer::RaftProposeError::NotLeader { .. }
+                | proposer::RaftProposeError::NotTaken(_)
+                | proposer::RaftProposeError::Unreadable(_)
+                | proposer::RaftProposeError::Overloaded) => {
+                    ProposeError::NotTaken(error.to_string())
+                }
             })
         })
     }
@@ -330,7 +332,7 @@ impl Consensus for RaftNode {
         Box::pin(self.confirm_anywhere(question))
     }
 
-    fn standing(&self) -> watch::Receiver<Standing> {
+    fn standing(&self) -> watch::Receiver<RaftStatus> {
         self.shared.standing.clone()
     }
 
@@ -343,8 +345,8 @@ impl Consensus for RaftNode {
     }
 }
 
-fn standing_of(metrics: &Metrics) -> Standing {
-    Standing {
+fn standing_of(metrics: &RaftMetrics) -> RaftStatus {
+    RaftStatus {
         term: metrics.current_term,
         leader: metrics.current_leader.map(NodeId),
         is_leader: metrics.state == ServerState::Leader,
@@ -355,7 +357,7 @@ fn standing_of(metrics: &Metrics) -> Standing {
     }
 }
 
-fn leader_of(metrics: &Metrics) -> Leader {
+fn leader_of(metrics: &RaftMetrics) -> Leader {
     match metrics.current_leader {
         Some(node) if node == metrics.id => Leader::Here,
         Some(node) => match metrics.membership_config.membership().get_node(&node) {
@@ -370,7 +372,7 @@ fn leader_of(metrics: &Metrics) -> Leader {
 }
 
 /// Passes on where Raft stands, until Raft has stopped.
-async fn follow(raft: Raft, standing: watch::Sender<Standing>, leader: watch::Sender<Leader>) {
+async fn follow(raft: Raft, standing: watch::Sender<RaftStatus>, leader: watch::Sender<Leader>) {
     let mut metrics = raft.metrics();
     loop {
         let (now, leads) = {
@@ -389,7 +391,7 @@ async fn follow(raft: Raft, standing: watch::Sender<Standing>, leader: watch::Se
 async fn look_after(
     raft: Raft,
     store: Arc<Store>,
-    settings: Settings,
+    settings: RaftSettings,
     fatal: watch::Sender<Option<String>>,
     mut stopping: watch::Receiver<bool>,
 ) {

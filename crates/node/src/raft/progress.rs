@@ -11,14 +11,14 @@ use tokio::sync::watch;
 const EVERY: Duration = Duration::from_secs(5);
 
 /// Tracks one incoming snapshot. The transfer counts as running until this is dropped.
-pub(super) struct Progress<'a> {
+pub(super) struct IncomingSnapshot<'a> {
     began: Instant,
     told: Instant,
     bytes: u64,
     shown: &'a watch::Sender<Transfer>,
 }
 
-impl<'a> Progress<'a> {
+impl<'a> IncomingSnapshot<'a> {
     /// One of so many bytes begins.
     pub(super) fn begin(now: Instant, bytes: u64, shown: &'a watch::Sender<Transfer>) -> Self {
         let mut progress = Self {
@@ -53,7 +53,7 @@ impl<'a> Progress<'a> {
     }
 }
 
-impl Drop for Progress<'_> {
+impl Drop for IncomingSnapshot<'_> {
     fn drop(&mut self) {
         self.shown.send_modify(|shown| shown.is_under_way = false);
     }
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn it_is_told_every_few_seconds_and_not_for_every_piece() {
         let (began, shown) = (Instant::now(), watch::Sender::default());
-        let mut progress = Progress::begin(began, 2000, &shown);
+        let mut progress = IncomingSnapshot::begin(began, 2000, &shown);
         let at = |ms| began + Duration::from_millis(ms);
         assert_eq!(progress.at(at(4999), 900), None);
         assert_eq!(progress.at(at(5000), 1000), Some(50));
@@ -83,7 +83,7 @@ mod tests {
             bytes: 2000,
             is_under_way,
         };
-        let mut progress = Progress::begin(now, 2000, &shown);
+        let mut progress = IncomingSnapshot::begin(now, 2000, &shown);
         assert_eq!(*shown.borrow(), of_2000(0, true));
         progress.at(now, 900);
         assert_eq!(*shown.borrow(), of_2000(900, true));

@@ -1,4 +1,4 @@
-//! Batches commands into log entries ([`super::types::Batch`]).
+//! Batches commands into log entries ([`crate::raft_types::EncodedBatch`]).
 //!
 //! One round of entries is committed at a time, and commands that arrive meanwhile form the next
 //! round. A round starts as soon as any queued command is due, and most commands are due
@@ -25,13 +25,13 @@ use tokio::time::Instant;
 use tollgate_http::metrics::Histogram;
 use tollgate_wire::frame::Class;
 
-use super::message::{self, Answer, Call, Fate};
-use super::node::Hooks;
+use super::Raft;
+use super::message::{self, ForwardOutcome, RaftAnswer, RaftCall};
+use super::node::RaftHooks;
 use super::transport::{CallError, Peer, Transport};
-use super::types::{Batch, Raft, Replies};
-use crate::machine;
-use crate::raft::batch::{self, BATCH_BYTES_MAX};
 use crate::raft::consensus::PROPOSE_DEADLINE;
+use crate::raft_types::batch::{self, BATCH_BYTES_MAX};
+use crate::raft_types::{EncodedBatch, EncodedReplies};
 use crate::storage::{CommandCheck, RECORD_BYTES_MAX};
 
 /// The maximum size of one log entry's encoded commands, so that its record fits the store's limit.
@@ -73,7 +73,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Why a command has no reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
+pub enum RaftProposeError {
     /// The command was certainly not accepted, because it was only for the leader and this node is
     /// not the leader.
     #[error("this node is not the leader; the last known leader is {leader:?}")]
@@ -106,16 +106,16 @@ pub enum ProposeError {
     Unreadable(String),
 }
 
-type Reply = Result<Vec<u8>, ProposeError>;
+type ProposalResult = Result<Vec<u8>, RaftProposeError>;
 
-struct Job {
+struct Proposal {
     command: ByteBuf,
     /// Came from another node: goes no further.
     forwarded: bool,
     queued_at: Instant,
     /// So long it waits for a round to be begun by another.
     patience: Duration,
-    answer: oneshot::Sender<Reply>,
+    answer: oneshot::Sender<ProposalResult>,
     _room: Room,
 }
 
@@ -133,16 +133,16 @@ impl Drop for Room {
 
 /// The way into the proposer. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct Queue {
-    jobs: mpsc::Sender<Job>,
+pub(crate) struct ProposalQueue {
+    jobs: mpsc::Sender<Proposal>,
     queued: Arc<AtomicUsize>,
     check: CommandCheck,
 }
 
-impl Queue {
+impl ProposalQueue {
     /// Creates a queue that accepts only commands which pass `check`, whether they come from this
     /// node or from another.
-    pub(crate) fn new(check: CommandCheck) -> (Self, Incoming) {
+    pub(crate) fn new(check: CommandCheck) -> (Self, QueueReceiver) {
         let (jobs, incoming) = mpsc::channel(QUEUE_MAX);
         (
             Self {
@@ -150,7 +150,7 @@ impl Queue {
                 queued: Arc::default(),
                 check,
             },
-            Incoming(incoming),
+            QueueReceiver(incoming),
         )
     }
 
@@ -159,7 +159,7 @@ impl Queue {
         &self,
         command: Vec<u8>,
         patience: Duration,
-    ) -> impl Future<Output = Reply> + Send + use<> {
+    ) -> impl Future<Output = ProposalResult> + Send + use<> {
         let queued = self.enqueue(ByteBuf::from(command), false, patience);
         async move { queued?.await.unwrap_or_else(|_| Err(unanswered())) }
     }
@@ -168,7 +168,7 @@ impl Queue {
     pub(crate) fn take_forwarded(
         &self,
         commands: Vec<ByteBuf>,
-    ) -> impl Future<Output = Vec<Fate>> + Send + use<> {
+    ) -> impl Future<Output = Vec<ForwardOutcome>> + Send + use<> {
         let queued: Vec<_> = commands
             .into_iter()
             .map(|command| self.enqueue(command, true, Duration::ZERO))
@@ -181,9 +181,9 @@ impl Queue {
                     Err(error) => Err(error),
                 };
                 fates.push(match reply {
-                    Ok(bytes) => Fate::Applied(ByteBuf::from(bytes)),
-                    Err(ProposeError::UnknownFate(words)) => Fate::Unknown(words),
-                    Err(error) => Fate::NotTaken(error.to_string()),
+                    Ok(bytes) => ForwardOutcome::Applied(ByteBuf::from(bytes)),
+                    Err(RaftProposeError::UnknownFate(words)) => ForwardOutcome::Unknown(words),
+                    Err(error) => ForwardOutcome::NotTaken(error.to_string()),
                 });
             }
             fates
@@ -195,25 +195,25 @@ impl Queue {
         command: ByteBuf,
         forwarded: bool,
         patience: Duration,
-    ) -> Result<oneshot::Receiver<Reply>, ProposeError> {
+    ) -> Result<oneshot::Receiver<ProposalResult>, RaftProposeError> {
         let bytes = command.len();
         if bytes > COMMAND_BYTES_MAX {
-            return Err(ProposeError::TooLarge {
+            return Err(RaftProposeError::TooLarge {
                 found: bytes,
                 limit: COMMAND_BYTES_MAX,
             });
         }
-        (self.check)(&command).map_err(ProposeError::Unreadable)?;
+        (self.check)(&command).map_err(RaftProposeError::Unreadable)?;
         let before = self.queued.fetch_add(bytes, Ordering::Relaxed);
         let room = Room {
             bytes,
             queued: self.queued.clone(),
         };
         if before + bytes > QUEUE_BYTES_MAX {
-            return Err(ProposeError::Overloaded);
+            return Err(RaftProposeError::Overloaded);
         }
         let (answer, answered) = oneshot::channel();
-        let job = Job {
+        let job = Proposal {
             command,
             forwarded,
             queued_at: Instant::now(),
@@ -223,14 +223,14 @@ impl Queue {
         };
         match self.jobs.try_send(job) {
             Ok(()) => Ok(answered),
-            Err(mpsc::error::TrySendError::Full(_)) => Err(ProposeError::Overloaded),
-            Err(mpsc::error::TrySendError::Closed(_)) => Err(ProposeError::Stopped),
+            Err(mpsc::error::TrySendError::Full(_)) => Err(RaftProposeError::Overloaded),
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(RaftProposeError::Stopped),
         }
     }
 }
 
-/// The other end of a [`Queue`].
-pub(crate) struct Incoming(mpsc::Receiver<Job>);
+/// The other end of a [`ProposalQueue`].
+pub(crate) struct QueueReceiver(mpsc::Receiver<Proposal>);
 
 /// Bytes of an encoded length, at most.
 const LENGTH_BYTES_MAX: usize = 9;
@@ -244,7 +244,7 @@ const _: () = assert!(ENTRY_BYTES_MAX <= BATCH_BYTES_MAX);
 /// Bytes of the largest command: alone in an entry, it fits.
 const COMMAND_BYTES_MAX: usize = ENTRY_BYTES_MAX - ENTRY_OVERHEAD - LENGTH_BYTES_MAX;
 
-const _: () = assert!(machine::COMMAND_BYTES_MAX <= COMMAND_BYTES_MAX);
+const _: () = assert!(batch::COMMAND_BYTES_MAX <= COMMAND_BYTES_MAX);
 
 /// A command's bytes in an entry, never less than they are.
 fn encoded_bytes(command: &ByteBuf) -> usize {
@@ -269,19 +269,19 @@ pub(crate) enum Leader {
 }
 
 /// The proposer's task.
-pub(crate) struct Proposer {
+pub(crate) struct ProposerTask {
     pub(crate) raft: Raft,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) hooks: Hooks,
+    pub(crate) hooks: RaftHooks,
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) stopping: watch::Receiver<bool>,
     pub(crate) commit_duration: Histogram,
 }
 
-impl Proposer {
-    /// Works until the node stops; what is queued then is answered with [`ProposeError::Stopped`].
-    pub(crate) async fn run(mut self, Incoming(mut queue): Incoming) {
-        let mut held: VecDeque<Job> = VecDeque::new();
+impl ProposerTask {
+    /// Works until the node stops; what is queued then is answered with [`RaftProposeError::Stopped`].
+    pub(crate) async fn run(mut self, QueueReceiver(mut queue): QueueReceiver) {
+        let mut held: VecDeque<Proposal> = VecDeque::new();
         loop {
             if held.is_empty() {
                 tokio::select! {
@@ -320,7 +320,7 @@ impl Proposer {
             held.push_back(job);
         }
         for job in held {
-            drop(job.answer.send(Err(ProposeError::Stopped)));
+            drop(job.answer.send(Err(RaftProposeError::Stopped)));
         }
     }
 
@@ -335,8 +335,8 @@ impl Proposer {
 
     /// Proposes one round from the front of `held`. If commands are not accepted, they are put back
     /// and the reason is returned.
-    async fn propose(&self, held: &mut VecDeque<Job>) -> Option<String> {
-        let mut rounds: VecDeque<Vec<Job>> = VecDeque::new();
+    async fn propose(&self, held: &mut VecDeque<Proposal>) -> Option<String> {
+        let mut rounds: VecDeque<Vec<Proposal>> = VecDeque::new();
         let mut entries = Vec::new();
         let time = (self.hooks.time)();
         while entries.len() < ROUND_ENTRIES_MAX {
@@ -347,10 +347,10 @@ impl Proposer {
             let commands = jobs.iter().map(|job| Bytes::new(&job.command)).collect();
             match (batch::Batch { time, commands }).pack() {
                 Ok(bytes) => {
-                    entries.push(Batch::from(bytes));
+                    entries.push(EncodedBatch::from(bytes));
                     rounds.push_back(jobs);
                 }
-                Err(error) => fail(jobs, &ProposeError::NotTaken(error.to_string())),
+                Err(error) => fail(jobs, &RaftProposeError::NotTaken(error.to_string())),
             }
         }
         if entries.is_empty() {
@@ -393,20 +393,20 @@ impl Proposer {
     }
 
     /// Sends one round from the front of `held` to the leader.
-    async fn forward(&self, held: &mut VecDeque<Job>, leader: &Peer) -> Option<String> {
+    async fn forward(&self, held: &mut VecDeque<Proposal>, leader: &Peer) -> Option<String> {
         let mut jobs = take_entry(held, FORWARD_BYTES_MAX);
         if jobs.is_empty() {
             return None;
         }
-        let call = Call::Forward(take_commands(&mut jobs));
+        let call = RaftCall::Forward(take_commands(&mut jobs));
         let encoded = message::encode(&call);
-        if let Call::Forward(commands) = call {
+        if let RaftCall::Forward(commands) = call {
             put_back(&mut jobs, commands);
         }
         let payload = match encoded {
             Ok(payload) => payload,
             Err(words) => {
-                fail(jobs, &ProposeError::NotTaken(words));
+                fail(jobs, &RaftProposeError::NotTaken(words));
                 return None;
             }
         };
@@ -430,8 +430,8 @@ impl Proposer {
             }
         };
         let fates = match called.map(|answer| message::decode(&answer)) {
-            Ok(Ok(Answer::Forwarded(fates))) if fates.len() == jobs.len() => fates,
-            Ok(Ok(Answer::Failed(words))) | Err(CallError::Unreachable(words)) => {
+            Ok(Ok(RaftAnswer::Forwarded(fates))) if fates.len() == jobs.len() => fates,
+            Ok(Ok(RaftAnswer::Failed(words))) | Err(CallError::Unreachable(words)) => {
                 hold_again(held, jobs);
                 return Some(words);
             }
@@ -456,11 +456,11 @@ impl Proposer {
         let mut untaken = None;
         for (job, fate) in jobs.into_iter().zip(fates).rev() {
             match fate {
-                Fate::Applied(reply) => drop(job.answer.send(Ok(reply.into_vec()))),
-                Fate::Unknown(words) => {
-                    drop(job.answer.send(Err(ProposeError::UnknownFate(words))));
+                ForwardOutcome::Applied(reply) => drop(job.answer.send(Ok(reply.into_vec()))),
+                ForwardOutcome::Unknown(words) => {
+                    drop(job.answer.send(Err(RaftProposeError::UnknownFate(words))));
                 }
-                Fate::NotTaken(words) => {
+                ForwardOutcome::NotTaken(words) => {
                     untaken = Some(words);
                     held.push_front(job);
                 }
@@ -472,7 +472,7 @@ impl Proposer {
 
 /// Collects jobs until one of them is due. It collects none only if the queue is closed. Canceling
 /// loses no job.
-async fn gather(queue: &mut mpsc::Receiver<Job>, held: &mut VecDeque<Job>) {
+async fn gather(queue: &mut mpsc::Receiver<Proposal>, held: &mut VecDeque<Proposal>) {
     let mut next = queue.recv().await;
     let mut due = Instant::now() + TAKE_DEADLINE;
     while let Some(job) = next {
@@ -490,7 +490,7 @@ async fn gather(queue: &mut mpsc::Receiver<Job>, held: &mut VecDeque<Job>) {
 
 /// The deadline of a round: `most` from now, or earlier if its oldest command must be answered by
 /// then.
-fn round_deadline<'j>(jobs: impl IntoIterator<Item = &'j Job>, most: Duration) -> Instant {
+fn round_deadline<'j>(jobs: impl IntoIterator<Item = &'j Proposal>, most: Duration) -> Instant {
     let oldest = jobs.into_iter().map(|job| job.queued_at).min();
     let most = Instant::now() + most;
     oldest.map_or(most, |oldest| most.min(oldest + PROPOSE_DEADLINE))
@@ -502,34 +502,34 @@ fn no_commit() -> String {
 
 /// The error for a job that was dropped without a reply. A graceful shutdown answers every job, so
 /// this one may have been in progress.
-fn unanswered() -> ProposeError {
+fn unanswered() -> RaftProposeError {
     unknown(&"the proposer ended without an answer")
 }
 
-fn unknown(words: &dyn std::fmt::Display) -> ProposeError {
-    ProposeError::UnknownFate(words.to_string())
+fn unknown(words: &dyn std::fmt::Display) -> RaftProposeError {
+    RaftProposeError::UnknownFate(words.to_string())
 }
 
-fn fatal(error: &Fatal<super::types::TypeConfig>) -> ProposeError {
+fn fatal(error: &Fatal<crate::raft_types::TypeConfig>) -> RaftProposeError {
     // Even a stopping core may have written the entry, and another node may commit it.
     unknown(&format!("Raft has stopped: {error}"))
 }
 
-fn fail(jobs: Vec<Job>, error: &ProposeError) {
+fn fail(jobs: Vec<Proposal>, error: &RaftProposeError) {
     for job in jobs {
         drop(job.answer.send(Err(error.clone())));
     }
 }
 
 /// Puts jobs that were not taken back before the others, in their order.
-fn hold_again(held: &mut VecDeque<Job>, untaken: Vec<Job>) {
+fn hold_again(held: &mut VecDeque<Proposal>, untaken: Vec<Proposal>) {
     for job in untaken.into_iter().rev() {
         held.push_front(job);
     }
 }
 
 /// Gives every job its reply.
-fn answer(jobs: Vec<Job>, Replies(replies): Replies) {
+fn answer(jobs: Vec<Proposal>, EncodedReplies(replies): EncodedReplies) {
     if replies.len() != jobs.len() {
         let words = format!("{} replies to {} commands", replies.len(), jobs.len());
         return fail(jobs, &unknown(&words));
@@ -542,14 +542,14 @@ fn answer(jobs: Vec<Job>, Replies(replies): Replies) {
 
 /// Moves the commands out of their jobs so that they can be encoded without a copy. [`put_back`]
 /// returns them.
-fn take_commands(jobs: &mut [Job]) -> Vec<ByteBuf> {
+fn take_commands(jobs: &mut [Proposal]) -> Vec<ByteBuf> {
     jobs.iter_mut()
         .map(|job| std::mem::take(&mut job.command))
         .collect()
 }
 
 /// Returns the commands to their jobs, which may have to be sent again.
-fn put_back(jobs: &mut [Job], commands: Vec<ByteBuf>) {
+fn put_back(jobs: &mut [Proposal], commands: Vec<ByteBuf>) {
     for (job, command) in jobs.iter_mut().zip(commands) {
         job.command = command;
     }
@@ -557,7 +557,7 @@ fn put_back(jobs: &mut [Job], commands: Vec<ByteBuf>) {
 
 /// Takes jobs from the front, up to the limits. Jobs whose callers have stopped waiting are dropped
 /// without being sent.
-fn take_entry(held: &mut VecDeque<Job>, bytes_max: usize) -> Vec<Job> {
+fn take_entry(held: &mut VecDeque<Proposal>, bytes_max: usize) -> Vec<Proposal> {
     let mut taken = Vec::new();
     let mut bytes = 0;
     while let Some(job) = held.pop_front() {
@@ -575,34 +575,34 @@ fn take_entry(held: &mut VecDeque<Job>, bytes_max: usize) -> Vec<Job> {
 }
 
 /// Fails the jobs at the front that have waited too long to be accepted.
-fn drop_late(held: &mut VecDeque<Job>) {
+fn drop_late(held: &mut VecDeque<Proposal>) {
     let now = Instant::now();
-    let late = |job: &Job| now >= job.queued_at + TAKE_DEADLINE;
+    let late = |job: &Proposal| now >= job.queued_at + TAKE_DEADLINE;
     while held.front().is_some_and(late)
         && let Some(job) = held.pop_front()
     {
         let words = "it waited too long behind other commands".to_owned();
-        drop(job.answer.send(Err(ProposeError::NotTaken(words))));
+        drop(job.answer.send(Err(RaftProposeError::NotTaken(words))));
     }
 }
 
 /// Fails the jobs that have waited long enough. Forwarded jobs fail immediately, so that their node
 /// can find the leader.
-fn give_back(held: &mut VecDeque<Job>, leader: &Leader, words: &str) {
+fn give_back(held: &mut VecDeque<Proposal>, leader: &Leader, words: &str) {
     let now = Instant::now();
-    let waits = |job: &Job| now < job.queued_at + TAKE_DEADLINE;
-    let keep = |job: &Job| waits(job) && (!job.forwarded || *leader == Leader::Here);
+    let waits = |job: &Proposal| now < job.queued_at + TAKE_DEADLINE;
+    let keep = |job: &Proposal| waits(job) && (!job.forwarded || *leader == Leader::Here);
     for job in std::mem::take(held) {
         if keep(&job) {
             held.push_back(job);
             continue;
         }
         let error = match leader {
-            Leader::There(peer) if job.forwarded => ProposeError::NotLeader {
+            Leader::There(peer) if job.forwarded => RaftProposeError::NotLeader {
                 leader: Some(peer.node),
             },
-            Leader::Unknown if job.forwarded => ProposeError::NotLeader { leader: None },
-            _ => ProposeError::NotTaken(words.to_owned()),
+            Leader::Unknown if job.forwarded => RaftProposeError::NotLeader { leader: None },
+            _ => RaftProposeError::NotTaken(words.to_owned()),
         };
         drop(job.answer.send(Err(error)));
     }
@@ -612,18 +612,22 @@ fn give_back(held: &mut VecDeque<Job>, leader: &Leader, words: &str) {
 mod tests {
     use super::*;
 
-    fn job(queue: &Queue, incoming: &mut Incoming) -> (Job, oneshot::Receiver<Reply>) {
+    fn job(
+        queue: &ProposalQueue,
+        incoming: &mut QueueReceiver,
+    ) -> (Proposal, oneshot::Receiver<ProposalResult>) {
         let answered = queue.enqueue(ByteBuf::from(b"command".to_vec()), false, Duration::ZERO);
         (incoming.0.try_recv().unwrap(), answered.unwrap())
     }
 
     #[tokio::test(start_paused = true)]
     async fn no_command_is_taken_late_and_no_round_outlasts_its_oldest() {
-        let (queue, mut incoming) = Queue::new(Arc::new(|_| Ok(())));
+        let (queue, mut incoming) = ProposalQueue::new(Arc::new(|_| Ok(())));
         let (old, mut refused) = job(&queue, &mut incoming);
         tokio::time::advance(Duration::from_millis(1500)).await;
         let (young, mut waits) = job(&queue, &mut incoming);
-        let left = |jobs: &VecDeque<Job>| round_deadline(jobs, COMMIT_DEADLINE) - Instant::now();
+        let left =
+            |jobs: &VecDeque<Proposal>| round_deadline(jobs, COMMIT_DEADLINE) - Instant::now();
         let mut held = VecDeque::from([old, young]);
         assert_eq!(left(&held), Duration::from_millis(1500));
         drop_late(&mut held);
@@ -632,7 +636,7 @@ mod tests {
         drop_late(&mut held);
         assert!(matches!(
             refused.try_recv(),
-            Ok(Err(ProposeError::NotTaken(_)))
+            Ok(Err(RaftProposeError::NotTaken(_)))
         ));
         assert!(waits.try_recv().is_err(), "it is not answered yet");
         assert_eq!((held.len(), left(&held)), (1, COMMIT_DEADLINE));
@@ -640,7 +644,7 @@ mod tests {
 
     /// When a round begins and with how many, of commands that come at these ms with this patience.
     async fn first_round(commands: &[(u64, u64)]) -> (u128, usize) {
-        let (queue, Incoming(mut incoming)) = Queue::new(Arc::new(|_| Ok(())));
+        let (queue, QueueReceiver(mut incoming)) = ProposalQueue::new(Arc::new(|_| Ok(())));
         for &(at, patience) in commands {
             let queue = queue.clone();
             tokio::spawn(async move {
@@ -662,7 +666,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_held_again_keeps_its_order() {
-        let (queue, mut incoming) = Queue::new(Arc::new(|_| Ok(())));
+        let (queue, mut incoming) = ProposalQueue::new(Arc::new(|_| Ok(())));
         let mut jobs = Vec::new();
         for number in 0..6_u8 {
             let answered = queue
@@ -681,14 +685,20 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_that_nodes_could_not_apply_is_not_queued() {
-        let ledger = machine::SharedLedger::new(tollgate_core::base::ids::Incarnation(1));
+        let ledger = crate::machine::SharedLedger::new(tollgate_core::base::ids::Incarnation(1));
         let check = ledger.machine().read().unwrap().command_check();
-        let (queue, mut incoming) = Queue::new(check);
+        let (queue, mut incoming) = ProposalQueue::new(check);
         let unknown = vec![250, 1, 2];
         let own = queue.submit(unknown.clone(), Duration::ZERO).await;
-        assert!(matches!(own, Err(ProposeError::Unreadable(_))), "{own:?}");
+        assert!(
+            matches!(own, Err(RaftProposeError::Unreadable(_))),
+            "{own:?}"
+        );
         let fates = queue.take_forwarded(vec![ByteBuf::from(unknown)]).await;
-        assert!(matches!(fates[..], [Fate::NotTaken(_)]), "{fates:?}");
+        assert!(
+            matches!(fates[..], [ForwardOutcome::NotTaken(_)]),
+            "{fates:?}"
+        );
         assert!(incoming.0.try_recv().is_err());
 
         let tick =
@@ -699,13 +709,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_that_is_dropped_has_an_unknown_fate() {
-        let (queue, mut incoming) = Queue::new(Arc::new(|_| Ok(())));
+        let (queue, mut incoming) = ProposalQueue::new(Arc::new(|_| Ok(())));
         let (reply, fates) = (
             queue.submit(b"own".to_vec(), Duration::ZERO),
             queue.take_forwarded(vec![ByteBuf::from(b"forwarded".to_vec())]),
         );
         while incoming.0.try_recv().is_ok() {}
-        assert!(matches!(reply.await, Err(ProposeError::UnknownFate(_))));
-        assert!(matches!(fates.await[..], [Fate::Unknown(_)]));
+        assert!(matches!(reply.await, Err(RaftProposeError::UnknownFate(_))));
+        assert!(matches!(fates.await[..], [ForwardOutcome::Unknown(_)]));
     }
 }

@@ -40,17 +40,17 @@ pub struct Peers {
     endpoint: Endpoint,
     /// The addresses in the node's file, which take precedence over those in the log.
     configured: BTreeMap<u64, String>,
-    known: Mutex<BTreeMap<u64, Arc<Link>>>,
+    known: Mutex<BTreeMap<u64, Arc<PeerLink>>>,
 }
 
 /// One node, with its lanes.
-struct Link {
+struct PeerLink {
     address: String,
     dialer: Dialer,
-    lanes: [mpsc::Sender<Job>; CLASSES.len()],
+    lanes: [mpsc::Sender<CallJob>; CLASSES.len()],
 }
 
-struct Job {
+struct CallJob {
     payload: Vec<u8>,
     answer: oneshot::Sender<Result<Vec<u8>, CallError>>,
 }
@@ -72,14 +72,18 @@ impl Peers {
         Self { configured, ..self }
     }
 
-    fn link(&self, to: &Peer) -> Arc<Link> {
+    fn link(&self, to: &Peer) -> Arc<PeerLink> {
         let address = addresses::choose(&self.configured, to.node, &to.address);
         // Nothing panics while the lock is held, and the map is valid after any insert.
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         match known.get(&to.node) {
             Some(link) if link.address == address => link.clone(),
             _ => {
-                let link = Arc::new(Link::new(self.endpoint.clone(), NodeId(to.node), address));
+                let link = Arc::new(PeerLink::new(
+                    self.endpoint.clone(),
+                    NodeId(to.node),
+                    address,
+                ));
                 known.insert(to.node, link.clone());
                 link
             }
@@ -87,7 +91,7 @@ impl Peers {
     }
 }
 
-impl Link {
+impl PeerLink {
     fn new(endpoint: Endpoint, node: NodeId, address: &str) -> Self {
         let dialer = Dialer::new(endpoint, node, address.to_owned(), Protocol::Raft);
         let lanes = CLASSES.map(|class| {
@@ -124,7 +128,7 @@ impl Transport for Peers {
         let (answer, answered) = oneshot::channel();
         let queued = match CLASSES.iter().position(|known| *known == class) {
             Some(lane) => link.lanes[lane]
-                .try_send(Job { payload, answer })
+                .try_send(CallJob { payload, answer })
                 .map_err(|error| {
                     CallError::Unreachable(match error {
                         mpsc::error::TrySendError::Full(_) => "too many calls are waiting".into(),
@@ -218,7 +222,7 @@ async fn stream_snapshot(
 }
 
 /// Serves one queue of calls while its link exists, and opens a new lane whenever one breaks.
-async fn keep_lane(node: NodeId, dialer: Dialer, class: Class, mut jobs: mpsc::Receiver<Job>) {
+async fn keep_lane(node: NodeId, dialer: Dialer, class: Class, mut jobs: mpsc::Receiver<CallJob>) {
     while let Some(first) = jobs.recv().await {
         if first.answer.is_closed() {
             continue;
@@ -272,7 +276,7 @@ impl Lane {
     }
 
     /// Carries calls until the stream breaks or the queue is closed, and returns the reason.
-    async fn run(&mut self, first: Job, jobs: &mut mpsc::Receiver<Job>) -> String {
+    async fn run(&mut self, first: CallJob, jobs: &mut mpsc::Receiver<CallJob>) -> String {
         self.push(first);
         loop {
             if self.unanswered.len() >= UNANSWERED_MAX {
@@ -310,7 +314,7 @@ impl Lane {
         }
     }
 
-    fn push(&mut self, job: Job) {
+    fn push(&mut self, job: CallJob) {
         if job.answer.is_closed() {
             return;
         }

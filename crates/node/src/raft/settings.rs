@@ -10,7 +10,7 @@ use openraft::{Config, SnapshotPolicy};
 
 /// How Raft behaves. All durations in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct RaftSettings {
     /// Between heartbeats of the leader; at least 20.
     pub heartbeat_ms: u64,
     /// Shortest silence after which a follower stands for election; more than two heartbeats.
@@ -32,7 +32,7 @@ pub struct Settings {
     pub put_off_max: u64,
 }
 
-impl Default for Settings {
+impl Default for RaftSettings {
     fn default() -> Self {
         Self {
             heartbeat_ms: 100,
@@ -50,7 +50,7 @@ impl Default for Settings {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} is {found}, expected {expected}")]
 pub struct SettingsError {
-    /// The field of [`Settings`].
+    /// The field of [`RaftSettings`].
     pub field: &'static str,
     /// Its value.
     pub found: u64,
@@ -80,7 +80,7 @@ const API_QUEUE_MAX: u64 = 4096;
 /// time for the election.
 const QUIET_ELECTION_TIMEOUTS: u64 = 3;
 
-impl Settings {
+impl RaftSettings {
     /// The longest round trip between nodes with which the cluster keeps a leader.
     ///
     /// The leader's lease lasts `election_max_ms` from when it sent the last answered heartbeat. It
@@ -164,34 +164,34 @@ mod tests {
 
     #[test]
     fn defaults_work_and_every_wrong_field_is_named() {
-        let good = Settings::default();
+        let good = RaftSettings::default();
         let config = good.config("c").unwrap();
         assert_eq!(config.enable_pre_vote, Some(true));
         assert_eq!(good.round_trip_max(), Duration::from_millis(200));
         let wrong = [
             (
-                Settings {
+                RaftSettings {
                     heartbeat_ms: 5,
                     ..good.clone()
                 },
                 "heartbeat_ms is 5",
             ),
             (
-                Settings {
+                RaftSettings {
                     election_min_ms: 200,
                     ..good.clone()
                 },
                 "election_min_ms is 200",
             ),
             (
-                Settings {
+                RaftSettings {
                     election_max_ms: 250,
                     ..good.clone()
                 },
                 "election_max_ms is 250",
             ),
             (
-                Settings {
+                RaftSettings {
                     snapshot_entries: 10,
                     ..good
                 },

@@ -10,8 +10,8 @@ use crate::cluster::versions::Survey;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tollgate_core::base::ids::NodeId;
-use tollgate_core::ledger::admin::{AdminCommand, Change};
 use tollgate_core::model::account::Name;
+use tollgate_core::protocol::admin::{AdminCommand, Change};
 use tollgate_core::protocol::command::Command;
 
 /// The pause before the leader or a silent founder is asked again.

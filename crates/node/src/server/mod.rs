@@ -16,16 +16,17 @@ mod restart;
 mod startup;
 
 use crate::admin::{self, AdminListener, BindError};
-use crate::base::fatal::{EXIT_REMOVED, Fatal, Stop};
+use crate::base::fatal::{EXIT_REMOVED, Fatal, StopReason};
 use crate::base::pepper::{Pepper, PepperError};
 use crate::cluster::coordinator::Coordinator;
 use crate::cluster::drained;
-use crate::config::{ConfigError, ServerConfig};
+use crate::config::{NodeConfigError, ServerConfig};
+use crate::delivery::{self, DeliveryContext};
 use crate::issuer::handover::Handover;
 use crate::machine::SharedLedger;
 use crate::raft::consensus::{Consensus, Proposer};
 use crate::raft::quic::Peers;
-use crate::raft::{Hooks, RaftNode, StartError, give_votes};
+use crate::raft::{RaftHooks, RaftNode, StartError, give_votes};
 use crate::service::Serving;
 use crate::storage::{EXIT_STORAGE, Store, StoreError};
 use futures::future::BoxFuture;
@@ -57,7 +58,7 @@ pub const EXIT_CONFIG: i32 = 2;
 pub enum ServerError {
     /// The configuration is wrong.
     #[error(transparent)]
-    Config(#[from] ConfigError),
+    Config(#[from] NodeConfigError),
     /// The pepper is missing or unsafe.
     #[error(transparent)]
     Pepper(#[from] PepperError),
@@ -187,7 +188,7 @@ pub fn run_up_to_version(
                 }
             }
             leaving.leave().await;
-            fatal.stop(Stop::Asked);
+            fatal.stop(StopReason::Asked);
         });
         let ended = server.ended().await;
         signals.abort();
@@ -316,8 +317,14 @@ impl Server {
                 "the task that detects this node's removal",
                 Box::pin(removal),
             );
-            let delivering =
-                crate::delivery::run(state.clone(), config.delivery.clone(), fatal.clone());
+            let senders = Arc::new(DeliveryContext {
+                ledger: state.ledger.clone(),
+                store: state.store.clone(),
+                consensus: state.consensus.clone(),
+                proposer: state.proposer.clone(),
+                pepper: state.pepper.clone(),
+            });
+            let delivering = delivery::run(senders, config.delivery.clone(), fatal.clone());
             spawn(
                 "the task that sends to sinks and webhooks",
                 Box::pin(delivering),
@@ -409,13 +416,13 @@ impl Server {
 
     /// Asks the node to stop; [`Server::ended`] waits for it.
     pub fn stop(&self) {
-        self.fatal.stop(Stop::Asked);
+        self.fatal.stop(StopReason::Asked);
     }
 
     /// Returns a function that does what [`Server::stop`] does, for use while [`Server::ended`] runs.
     pub fn stopper(&self) -> impl FnOnce() + Send + use<> {
         let fatal = self.fatal.clone();
-        move || fatal.stop(Stop::Asked)
+        move || fatal.stop(StopReason::Asked)
     }
 
     /// Waits until the node is asked to stop or must, and closes everything.
@@ -426,20 +433,20 @@ impl Server {
         Box::pin(async move {
             let reason = self.fatal.reason().await;
             match &reason {
-                Stop::Asked => tracing::info!(node = %self.node, "the node is shutting down"),
-                Stop::Removed => {
+                StopReason::Asked => tracing::info!(node = %self.node, "the node is shutting down"),
+                StopReason::Removed => {
                     tracing::warn!(
                         node = %self.node,
                         "the node was removed from the cluster and is shutting down"
                     );
                 }
-                Stop::Fatal(words) | Stop::Storage(words) => {
+                StopReason::Fatal(words) | StopReason::Storage(words) => {
                     tracing::error!(node = %self.node, words, "the node must stop");
                 }
             }
             // The issuer returns its pools, for which Raft must still run.
             drop(tokio::time::timeout(STOP_DEADLINE, &mut self.issuer_task).await);
-            if reason == Stop::Asked {
+            if reason == StopReason::Asked {
                 self.leaving().hand_over_leadership().await;
             }
             self.raft.shutdown().await;
@@ -458,10 +465,10 @@ impl Server {
             // Its last checkpoint blocks on the disk.
             drop(tokio::task::spawn_blocking(move || drop(store)).await);
             match reason {
-                Stop::Asked => Ok(()),
-                Stop::Storage(words) => Err(ServerError::Storage(words)),
-                Stop::Removed => Err(ServerError::Removed(node)),
-                Stop::Fatal(words) => Err(ServerError::Fatal(words)),
+                StopReason::Asked => Ok(()),
+                StopReason::Storage(words) => Err(ServerError::Storage(words)),
+                StopReason::Removed => Err(ServerError::Removed(node)),
+                StopReason::Fatal(words) => Err(ServerError::Fatal(words)),
             }
         })
     }
@@ -586,7 +593,7 @@ async fn start_raft(
     coordinator: &Arc<Coordinator>,
 ) -> Result<RaftNode, StartError> {
     let (clock, asked) = (coordinator.clone(), coordinator.clone());
-    let hooks = Hooks {
+    let hooks = RaftHooks {
         time: Arc::new(move || clock.ledger_time()),
         on_confirm: Arc::new(move |from, question| asked.handle_question(from, question)),
     };

@@ -7,7 +7,7 @@
 
 use crate::admin::AdminState;
 use crate::base::clock;
-use crate::base::fatal::{Fatal, Stop};
+use crate::base::fatal::{Fatal, StopReason};
 use crate::cluster::joining;
 use crate::raft::member_addresses;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) async fn watch(state: Arc<AdminState>, endpoint: Endpoint, fatal: Fat
             members.entry(*node).or_insert_with(|| quic.clone());
         }
         if joining::is_removed(&endpoint, state.node, &members).await {
-            fatal.stop(Stop::Removed);
+            fatal.stop(StopReason::Removed);
             return;
         }
     }

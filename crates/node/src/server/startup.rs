@@ -7,12 +7,12 @@
 
 use super::{founding, restart};
 use crate::admin::AdminState;
-use crate::base::fatal::{Fatal, Stop};
-use crate::cluster::cluster_id;
-use crate::cluster::confirm::{self, Confirmation};
+use crate::base::fatal::{Fatal, StopReason};
 use crate::cluster::joining::{self, Joining};
-use crate::cluster::lineage::Members;
+use crate::cluster::lineage::ConfiguredMembers;
 use crate::cluster::versions::Survey;
+use crate::cluster::{cluster_id, confirm};
+use crate::issuer::confirmation::Confirmation;
 use crate::issuer::handover::Handover;
 use crate::issuer::{self, IssuerTask};
 use crate::raft::consensus::OnConfirm;
@@ -28,7 +28,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tollgate_core::base::ids::{Boot, Nonce};
-use tollgate_core::ledger::admin::AdminReply;
+use tollgate_core::protocol::admin::AdminReply;
 use tollgate_core::protocol::cluster_info::ClusterInfo;
 use tollgate_core::protocol::command::{Command, NamePepperReply, OpenNode, OpenNodeReply, Reply};
 use tollgate_wire::quic::{CloseCode, Connection, Endpoint, Lineage, Protocol};
@@ -270,7 +270,7 @@ impl Starting {
         let buckets = task.run_and_hand_over(consensus.clone(), inputs, fatal.clone());
         let buckets = buckets.await;
         serve.send_replace(None);
-        if !buckets.is_empty() && fatal.reason().await == Stop::Asked {
+        if !buckets.is_empty() && fatal.reason().await == StopReason::Asked {
             restart::save_buckets(&state, buckets).await;
         }
         parts.shutdown().await;
@@ -311,7 +311,7 @@ impl Starting {
                 );
             }
             let addresses = &members;
-            let members = Members {
+            let members = ConfiguredMembers {
                 endpoint,
                 data_dir,
                 node,
@@ -320,7 +320,7 @@ impl Starting {
             members.meet_after_restore().await?;
         } else {
             let addresses = configured;
-            let members = Members {
+            let members = ConfiguredMembers {
                 endpoint,
                 data_dir,
                 node,

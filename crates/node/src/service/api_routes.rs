@@ -1,6 +1,6 @@
 //! Sends the catalog's routes to an edge.
 
-use super::connection::Contact;
+use super::connection::EdgeConnection;
 use tollgate_core::base::ids::Revision;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::model::terms::ITEM_BYTES_MAX;
@@ -16,7 +16,7 @@ const _: () = assert!(ITEM_BYTES_MAX <= PART_BYTES_MAX);
 
 /// The messages that carry all routes, or none if the edge has been `told` the current ones. An
 /// edge whose protocol is too old for a route gets none, and is refused every key meanwhile.
-pub(super) fn news(contact: &Contact, told: &mut Option<Revision>) -> Vec<NodeMessage> {
+pub(super) fn news(contact: &EdgeConnection, told: &mut Option<Revision>) -> Vec<NodeMessage> {
     let (revision, routes): (_, Vec<_>) = {
         let ledger = contact.service.ledger.read();
         let revision = ledger.catalog().routes_revision();

@@ -1,8 +1,8 @@
 //! Tells edges which cluster this is and who its members are. One task detects the changes for all
 //! connections.
 
-use super::connection::Contact;
-use super::{HELLO_DEADLINE, Violation};
+use super::connection::EdgeConnection;
+use super::{HELLO_DEADLINE, ProtocolViolation};
 use crate::base::clock;
 use crate::base::fatal::Fatal;
 use crate::machine::SharedLedger;
@@ -70,7 +70,7 @@ pub(crate) async fn run(
 
 /// The descriptions of the cluster that one connection gets.
 pub(super) struct Updates<'a> {
-    contact: &'a Contact,
+    contact: &'a EdgeConnection,
     info: watch::Receiver<Option<ClusterInfo>>,
 }
 
@@ -81,14 +81,16 @@ impl<'a> Updates<'a> {
     /// An old edge waits too. If it opened a session before a new cluster had its id, that cluster
     /// would pass for one that is older than ids.
     pub(super) async fn begin(
-        contact: &'a Contact,
-    ) -> Result<Option<(Self, NodeMessage)>, Violation> {
+        contact: &'a EdgeConnection,
+    ) -> Result<Option<(Self, NodeMessage)>, ProtocolViolation> {
         let info = contact.service.cluster_info.clone();
         let mut updates = Self { contact, info };
         let known = async { drop(updates.info.wait_for(Option::is_some).await) };
         drop(tokio::time::timeout(HELLO_DEADLINE, known).await);
         let first = updates.current().ok_or_else(|| {
-            Violation::Hello("this node has not caught up with its cluster: use another".into())
+            ProtocolViolation::Hello(
+                "this node has not caught up with its cluster: use another".into(),
+            )
         })?;
         Ok((contact.protocol() >= EDGE_PROTOCOL_2).then_some((updates, first)))
     }

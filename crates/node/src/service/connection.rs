@@ -1,11 +1,11 @@
 //! Serves one edge's connection: accepts its three streams, enforces its limits and closes it.
 
-use super::limiter::Entry;
+use super::limiter::LimiterDecision;
 use super::{
-    Bound, EDGES_MAX, HELLO_DEADLINE, REBIND_DEADLINE, Service, Violation, WRITE_DEADLINE,
-    WRITTEN_AT_ONCE, control, count, lease, report,
+    BoundSession, EDGES_MAX, HELLO_DEADLINE, ProtocolViolation, REBIND_DEADLINE, Service,
+    WRITE_DEADLINE, WRITTEN_AT_ONCE, control, count, lease, report,
 };
-use crate::issuer::outgoing::{self, Waiting};
+use crate::issuer::outgoing::{self, QueuedMessage};
 use crate::issuer::{Input, Outlet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -26,32 +26,32 @@ const _: () = assert!(Class::Control.payload_max() <= Class::Lease.payload_max()
 const _: () = assert!(Class::Report.payload_max() <= Class::Lease.payload_max());
 
 /// What the parts of one connection share.
-pub(super) struct Contact {
+pub(super) struct EdgeConnection {
     pub(super) service: Arc<Service>,
     pub(super) number: u64,
     /// The edge's name in its certificate.
     pub(super) identity: Name,
-    pub(super) bound: watch::Sender<Option<Bound>>,
+    pub(super) bound: watch::Sender<Option<BoundSession>>,
     pub(super) outlet: Outlet,
     /// The protocol version that the first `Hello` agreed on.
     pub(super) agreed: OnceLock<u16>,
 }
 
-impl Contact {
+impl EdgeConnection {
     /// The protocol version of this connection. It is agreed before the connection has a boot.
     pub(super) fn protocol(&self) -> u16 {
         self.agreed.get().copied().unwrap_or(EDGE_PROTOCOL_FIRST)
     }
 
     /// The boot this connection serves, once it is known.
-    pub(super) async fn bound(&self) -> Result<Bound, Violation> {
+    pub(super) async fn bound(&self) -> Result<BoundSession, ProtocolViolation> {
         let mut bound = self.bound.subscribe();
         match tokio::time::timeout(HELLO_DEADLINE, bound.wait_for(Option::is_some)).await {
             Ok(Ok(bound)) => match *bound {
                 Some(bound) => Ok(bound),
                 None => unreachable!("`wait_for` returned, so the value is set"),
             },
-            _ => Err(Violation::Hello(format!(
+            _ => Err(ProtocolViolation::Hello(format!(
                 "the edge named no boot within {HELLO_DEADLINE:?}: open a session or send Hello \
                  with a boot first"
             ))),
@@ -61,7 +61,10 @@ impl Contact {
     /// Returns the connection's boot for a message that names `boot`. If that boot is newer, this
     /// waits briefly for its `Hello`, which travels on another stream. Returns `None` for a message
     /// of an older boot, which needs no reply.
-    pub(super) async fn bound_for(&self, boot: Boot) -> Result<Option<Bound>, Violation> {
+    pub(super) async fn bound_for(
+        &self,
+        boot: Boot,
+    ) -> Result<Option<BoundSession>, ProtocolViolation> {
         let known = self.bound().await?;
         if boot <= known.boot {
             return Ok((boot == known.boot).then_some(known));
@@ -70,7 +73,7 @@ impl Contact {
         let newer = bound.wait_for(|bound| bound.is_some_and(|bound| bound.boot >= boot));
         match tokio::time::timeout(REBIND_DEADLINE, newer).await {
             Ok(Ok(bound)) => Ok(bound.filter(|bound| bound.boot == boot)),
-            _ => Err(Violation::Protocol(format!(
+            _ => Err(ProtocolViolation::Protocol(format!(
                 "a message of boot {boot} on the connection of boot {}: send Hello with the new \
                  boot first",
                 known.boot
@@ -79,7 +82,7 @@ impl Contact {
     }
 
     /// From now on the connection serves this boot.
-    pub(super) async fn bind(&self, bound: Bound) {
+    pub(super) async fn bind(&self, bound: BoundSession) {
         let before = self.bound.send_replace(Some(bound));
         if before == Some(bound) {
             return;
@@ -122,16 +125,16 @@ pub async fn serve(service: Arc<Service>, connection: Connection) {
         .limiter()
         .enter(peer.name(), number, connection.clone());
     match entry {
-        Entry::Free => {}
+        LimiterDecision::Free => {}
         // Whatever serves it ends by that.
-        Entry::InPlaceOf(other) => {
+        LimiterDecision::InPlaceOf(other) => {
             tracing::warn!(
                 edge = %other.peer(),
                 "closing one of this edge's connections to make room for an edge that has fewer"
             );
             other.close(CloseCode::Done, &full);
         }
-        Entry::Refused => return connection.close(CloseCode::Done, &full),
+        LimiterDecision::Refused => return connection.close(CloseCode::Done, &full),
     }
     service.counts.connections.fetch_add(1, Ordering::Relaxed);
     match serve_streams(&service, &connection, number).await {
@@ -140,8 +143,8 @@ pub async fn serve(service: Arc<Service>, connection: Connection) {
             count(&service.counts.violations);
             tracing::warn!(edge = %peer, %violation, "closing an edge's connection");
             let code = match violation {
-                Violation::Hello(_) => CloseCode::Hello,
-                Violation::Protocol(_) => CloseCode::Protocol,
+                ProtocolViolation::Hello(_) => CloseCode::Hello,
+                ProtocolViolation::Protocol(_) => CloseCode::Protocol,
             };
             connection.close(code, &violation.to_string());
         }
@@ -154,10 +157,10 @@ async fn serve_streams(
     service: &Arc<Service>,
     connection: &Connection,
     number: u64,
-) -> Result<(), Violation> {
+) -> Result<(), ProtocolViolation> {
     let (lease_sender, lease_queue) = outgoing::queue();
     let (control_sender, control_queue) = outgoing::queue();
-    let contact = Arc::new(Contact {
+    let contact = Arc::new(EdgeConnection {
         service: service.clone(),
         number,
         identity: connection.peer().name().clone(),
@@ -183,26 +186,26 @@ async fn serve_streams(
                 Ok(opening) => {
                     let contact = contact.clone();
                     // The stream's first frame is waited for beside the others.
-                    parts.spawn(async move { Part::Opened(opening.identify().await, contact) });
+                    parts.spawn(async move { ConnectionPart::Opened(opening.identify().await, contact) });
                 }
                 Err(_) => break Ok(()),
             },
             Some(part) = parts.join_next() => match part {
-                Ok(Part::Opened(Ok(accepted), contact)) => {
+                Ok(ConnectionPart::Opened(Ok(accepted), contact)) => {
                     if let Err(violation) = begin(&mut parts, &mut queues, accepted, contact) {
                         break Err(violation);
                     }
                 }
-                Ok(Part::Opened(Err(tollgate_wire::frame::FrameReadError::Io(_)), _) | Part::Ended(Ok(()))) => {}
-                Ok(Part::Opened(Err(error), _)) => break Err(Violation::Protocol(error.to_string())),
-                Ok(Part::Ended(Err(violation))) => break Err(violation),
+                Ok(ConnectionPart::Opened(Err(tollgate_wire::frame::FrameReadError::Io(_)), _) | ConnectionPart::Ended(Ok(()))) => {}
+                Ok(ConnectionPart::Opened(Err(error), _)) => break Err(ProtocolViolation::Protocol(error.to_string())),
+                Ok(ConnectionPart::Ended(Err(violation))) => break Err(violation),
                 Err(error) => {
                     let why = format!("a task of the connection failed: {error}");
-                    break Err(Violation::Protocol(why));
+                    break Err(ProtocolViolation::Protocol(why));
                 }
             },
             () = &mut hello, if queues.control.is_some() => {
-                break Err(Violation::Hello(format!("no Hello within {HELLO_DEADLINE:?}")));
+                break Err(ProtocolViolation::Hello(format!("no Hello within {HELLO_DEADLINE:?}")));
             }
             () = service.fatal.stopping() => {
                 connection.close(CloseCode::Done, "the node is shutting down: use another node");
@@ -221,53 +224,58 @@ async fn serve_streams(
 
 /// The queues of streams that are not open yet: each class once.
 struct Queues {
-    lease: Option<mpsc::Receiver<Waiting>>,
-    control: Option<mpsc::Receiver<Waiting>>,
+    lease: Option<mpsc::Receiver<QueuedMessage>>,
+    control: Option<mpsc::Receiver<QueuedMessage>>,
     report: bool,
 }
 
-enum Part {
+enum ConnectionPart {
     Opened(
         Result<Accepted, tollgate_wire::frame::FrameReadError>,
-        Arc<Contact>,
+        Arc<EdgeConnection>,
     ),
-    Ended(Result<(), Violation>),
+    Ended(Result<(), ProtocolViolation>),
 }
 
 fn begin(
-    parts: &mut JoinSet<Part>,
+    parts: &mut JoinSet<ConnectionPart>,
     queues: &mut Queues,
     accepted: Accepted,
-    contact: Arc<Contact>,
-) -> Result<(), Violation> {
+    contact: Arc<EdgeConnection>,
+) -> Result<(), ProtocolViolation> {
     let Accepted::Framed(class, framed) = accepted else {
-        return Err(Violation::Protocol(
+        return Err(ProtocolViolation::Protocol(
             "received a single request, but edges must use the Control, Lease and Report streams"
                 .into(),
         ));
     };
     let again = || {
-        Violation::Protocol(format!(
+        ProtocolViolation::Protocol(format!(
             "a second {class:?} stream: expected one of each class"
         ))
     };
     match class {
         Class::Control => {
             let queue = queues.control.take().ok_or_else(again)?;
-            parts.spawn(async move { Part::Ended(control::serve(&contact, framed, queue).await) });
+            parts.spawn(async move {
+                ConnectionPart::Ended(control::serve(&contact, framed, queue).await)
+            });
         }
         Class::Lease => {
             let queue = queues.lease.take().ok_or_else(again)?;
-            parts.spawn(async move { Part::Ended(lease::serve(&contact, framed, queue).await) });
+            parts.spawn(async move {
+                ConnectionPart::Ended(lease::serve(&contact, framed, queue).await)
+            });
         }
         Class::Report => {
             if !std::mem::take(&mut queues.report) {
                 return Err(again());
             }
-            parts.spawn(async move { Part::Ended(report::serve(&contact, framed).await) });
+            parts
+                .spawn(async move { ConnectionPart::Ended(report::serve(&contact, framed).await) });
         }
         other => {
-            return Err(Violation::Protocol(format!(
+            return Err(ProtocolViolation::Protocol(format!(
                 "received a stream of class {other:?}, but edges must use the Control, Lease and \
                  Report streams"
             )));
@@ -279,23 +287,23 @@ fn begin(
 /// Returns the stream's next message, or `None` if the edge closed the stream or disconnected.
 pub(super) async fn receive<R: tokio::io::AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
-) -> Result<Option<EdgeMessage>, Violation> {
+) -> Result<Option<EdgeMessage>, ProtocolViolation> {
     use tollgate_wire::frame::FrameReadError;
     match reader.next().await {
         Ok(Some(payload)) => match codec::decode::<EdgeMessage, MESSAGE_BUDGET>(payload) {
             Ok(message) => Ok(Some(message)),
-            Err(error) => Err(Violation::Protocol(error.to_string())),
+            Err(error) => Err(ProtocolViolation::Protocol(error.to_string())),
         },
         Ok(None) | Err(FrameReadError::Io(_)) => Ok(None),
-        Err(error) => Err(Violation::Protocol(error.to_string())),
+        Err(error) => Err(ProtocolViolation::Protocol(error.to_string())),
     }
 }
 
 /// Writes a queue to a stream until either ends.
 pub(super) async fn write(
     mut writer: FrameWriter<SendHalf>,
-    mut queue: mpsc::Receiver<Waiting>,
-) -> Result<(), Violation> {
+    mut queue: mpsc::Receiver<QueuedMessage>,
+) -> Result<(), ProtocolViolation> {
     let mut waiting = Vec::with_capacity(WRITTEN_AT_ONCE);
     while queue.recv_many(&mut waiting, WRITTEN_AT_ONCE).await > 0 {
         for waiting in waiting.drain(..) {
@@ -312,7 +320,7 @@ pub(super) async fn write(
 pub(super) async fn push(
     writer: &mut FrameWriter<SendHalf>,
     message: &NodeMessage,
-) -> Result<(), Violation> {
+) -> Result<(), ProtocolViolation> {
     match writer.push_value(message) {
         Err(PushError::Full { .. }) => {
             flush(writer).await?;
@@ -331,10 +339,10 @@ fn push_fresh(writer: &mut FrameWriter<SendHalf>, message: &NodeMessage) {
 }
 
 /// Writes what waits; `false` when the edge is gone.
-pub(super) async fn flush(writer: &mut FrameWriter<SendHalf>) -> Result<bool, Violation> {
+pub(super) async fn flush(writer: &mut FrameWriter<SendHalf>) -> Result<bool, ProtocolViolation> {
     match tokio::time::timeout(WRITE_DEADLINE, writer.flush()).await {
         Ok(written) => Ok(written.is_ok()),
-        Err(_) => Err(Violation::Protocol(format!(
+        Err(_) => Err(ProtocolViolation::Protocol(format!(
             "the edge read nothing for {WRITE_DEADLINE:?}"
         ))),
     }

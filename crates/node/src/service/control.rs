@@ -2,13 +2,15 @@
 //! changes, notices from the node and the edge's counts of checks.
 
 use super::cluster_info::Updates;
-use super::connection::{Contact, flush, push, receive, write};
-use super::credentials::Told;
+use super::connection::{EdgeConnection, flush, push, receive, write};
+use super::credentials::SentCredentials;
 use super::notices::Notice;
-use super::{Bound, HELLO_DEADLINE, PROTOCOL_VERSIONS, Violation, api_routes, count};
+use super::{
+    BoundSession, HELLO_DEADLINE, PROTOCOL_VERSIONS, ProtocolViolation, api_routes, count,
+};
 use crate::base::clock;
 use crate::issuer::Input;
-use crate::issuer::outgoing::Waiting;
+use crate::issuer::outgoing::QueuedMessage;
 use crate::raft::consensus::ProposeError;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -32,10 +34,10 @@ const OPEN_ATTEMPTS: usize = 3;
 const CHANGES_BYTES_MAX: usize = Class::Control.payload_max() - 256;
 
 pub(super) async fn serve(
-    contact: &Arc<Contact>,
+    contact: &Arc<EdgeConnection>,
     framed: Framed,
-    queue: mpsc::Receiver<Waiting>,
-) -> Result<(), Violation> {
+    queue: mpsc::Receiver<QueuedMessage>,
+) -> Result<(), ProtocolViolation> {
     let Framed {
         mut writer,
         mut reader,
@@ -43,7 +45,7 @@ pub(super) async fn serve(
     let first = receive(&mut reader).await?;
     let Some(EdgeMessage::Hello(hello)) = first else {
         let found = first.as_ref().map_or("nothing", name);
-        return Err(Violation::Hello(format!(
+        return Err(ProtocolViolation::Hello(format!(
             "the first frame is {found}: expected Hello"
         )));
     };
@@ -57,7 +59,7 @@ pub(super) async fn serve(
     push(&mut writer, &whole_table(&notice)).await?;
     // The credentials and routes come before any keepalive's answer, so an edge is never ready
     // without them.
-    let credentials = Told::default();
+    let credentials = SentCredentials::default();
     if let Some(accepted) = credentials.news(contact).await {
         push(&mut writer, &accepted).await?;
     }
@@ -97,13 +99,13 @@ pub(super) async fn serve(
 
 /// Adds the checks that the edge has answered since its `last` message to the node's history.
 fn count_checks(
-    contact: &Contact,
+    contact: &EdgeConnection,
     last: &mut CheckTotals,
     totals: CheckTotals,
-) -> Result<(), Violation> {
+) -> Result<(), ProtocolViolation> {
     let found = totals.refused.len();
     if found > REASONS_MAX {
-        return Err(Violation::Protocol(format!(
+        return Err(ProtocolViolation::Protocol(format!(
             "Traffic with {found} reasons: expected at most {REASONS_MAX}"
         )));
     }
@@ -133,7 +135,7 @@ pub(super) fn name(message: &EdgeMessage) -> &'static str {
     }
 }
 
-fn own_hello(contact: &Contact) -> Hello {
+fn own_hello(contact: &EdgeConnection) -> Hello {
     let service = &contact.service;
     let (node, boot) = service.node;
     Hello {
@@ -152,30 +154,30 @@ fn whole_table(notice: &Notice) -> NodeMessage {
 }
 
 /// Takes a `Hello` in; one that names a boot binds the connection to it.
-async fn greet(contact: &Contact, hello: &Hello) -> Result<(), Violation> {
+async fn greet(contact: &EdgeConnection, hello: &Hello) -> Result<(), ProtocolViolation> {
     let service = &contact.service;
     if hello.cluster != service.cluster {
-        return Err(Violation::Hello(format!(
+        return Err(ProtocolViolation::Hello(format!(
             "the edge belongs to cluster `{}`, this is `{}`",
             hello.cluster, service.cluster
         )));
     }
     let incarnation = service.ledger.read().incarnation();
     if let Some(theirs) = hello.incarnation.filter(|theirs| *theirs != incarnation) {
-        return Err(Violation::Hello(format!(
+        return Err(ProtocolViolation::Hello(format!(
             "the edge knows incarnation {theirs}, this cluster is in incarnation {incarnation}: open a new session"
         )));
     }
     let (low, high) = hello.versions;
     let Some(protocol) = agree_edge_protocol(hello.versions) else {
-        return Err(Violation::Hello(format!(
+        return Err(ProtocolViolation::Hello(format!(
             "the edge speaks versions {low} to {high}, this node {} to {}: upgrade the older side",
             PROTOCOL_VERSIONS.0, PROTOCOL_VERSIONS.1
         )));
     };
     contact.agreed.get_or_init(|| protocol);
     if protocol != contact.protocol() {
-        return Err(Violation::Hello(format!(
+        return Err(ProtocolViolation::Hello(format!(
             "this Hello agrees on version {protocol}, but the connection uses version {}",
             contact.protocol()
         )));
@@ -183,33 +185,33 @@ async fn greet(contact: &Contact, hello: &Hello) -> Result<(), Violation> {
     match hello.sender {
         Sender::Edge { boot: None } => Ok(()),
         Sender::Edge { boot: Some(boot) } => bind_to(contact, boot).await,
-        Sender::Node { node, .. } => Err(Violation::Hello(format!(
+        Sender::Node { node, .. } => Err(ProtocolViolation::Hello(format!(
             "received Hello from node {node}, expected an edge"
         ))),
     }
 }
 
 /// Binds the connection to a boot of one of this edge's sessions. Waits if the replica lags.
-async fn bind_to(contact: &Contact, boot: Boot) -> Result<(), Violation> {
+async fn bind_to(contact: &EdgeConnection, boot: Boot) -> Result<(), ProtocolViolation> {
     let session = tokio::time::timeout(HELLO_DEADLINE, known_session(contact, boot)).await;
     let Ok(session) = session else {
-        return Err(Violation::Hello(format!(
+        return Err(ProtocolViolation::Hello(format!(
             "boot {boot} did not become known to this node within {HELLO_DEADLINE:?}"
         )));
     };
     match session {
         Some((session, identity)) if identity == contact.identity => {
-            contact.bind(Bound { boot, session }).await;
+            contact.bind(BoundSession { boot, session }).await;
             Ok(())
         }
-        Some(_) => Err(Violation::Hello(format!(
+        Some(_) => Err(ProtocolViolation::Hello(format!(
             "boot {boot} belongs to a session of another edge than `{}`",
             contact.identity
         ))),
         // Fenced: whatever it asks is answered so, and it opens its session again.
         None => {
             contact
-                .bind(Bound {
+                .bind(BoundSession {
                     boot,
                     session: SessionId(0),
                 })
@@ -220,7 +222,7 @@ async fn bind_to(contact: &Contact, boot: Boot) -> Result<(), Violation> {
 }
 
 async fn known_session(
-    contact: &Contact,
+    contact: &EdgeConnection,
     boot: Boot,
 ) -> Option<(SessionId, tollgate_core::model::account::Name)> {
     let service = &contact.service;
@@ -240,10 +242,10 @@ async fn known_session(
 }
 
 async fn take(
-    contact: &Arc<Contact>,
-    credentials: &Told,
+    contact: &Arc<EdgeConnection>,
+    credentials: &SentCredentials,
     message: EdgeMessage,
-) -> Result<(), Violation> {
+) -> Result<(), ProtocolViolation> {
     let service = &contact.service;
     let answer = match message {
         EdgeMessage::Hello(hello) => {
@@ -267,7 +269,7 @@ async fn take(
         }
         EdgeMessage::Changes { since } => changes(contact, since),
         other => {
-            return Err(Violation::Protocol(format!(
+            return Err(ProtocolViolation::Protocol(format!(
                 "{} on the Control stream: expected Hello, OpenSession, Keepalive or Changes",
                 name(&other)
             )));
@@ -280,7 +282,11 @@ async fn take(
     Ok(())
 }
 
-fn keepalive(contact: &Contact, Received(received): Received, sent_mark: u64) -> NodeMessage {
+fn keepalive(
+    contact: &EdgeConnection,
+    Received(received): Received,
+    sent_mark: u64,
+) -> NodeMessage {
     let service = &contact.service;
     let now = clock::mono();
     let confirmed_age_ms = service.confirmation.age_ms(now);
@@ -296,7 +302,7 @@ fn keepalive(contact: &Contact, Received(received): Received, sent_mark: u64) ->
     }
 }
 
-fn changes(contact: &Contact, since: Revision) -> NodeMessage {
+fn changes(contact: &EdgeConnection, since: Revision) -> NodeMessage {
     let ledger = contact.service.ledger.read();
     let catalog = ledger.catalog();
     let customers = catalog.customers_changed_since(since);
@@ -312,10 +318,10 @@ fn changes(contact: &Contact, since: Revision) -> NodeMessage {
 /// Gets a boot number for the edge. The same nonce always gets the same boot, so an unknown outcome
 /// can be retried.
 async fn open_session(
-    contact: &Contact,
+    contact: &EdgeConnection,
     session: Option<SessionId>,
     nonce: Nonce,
-) -> Result<NodeMessage, Violation> {
+) -> Result<NodeMessage, ProtocolViolation> {
     let service = &contact.service;
     let earlier = |id| service.ledger.read().earlier_session(id, &contact.identity);
     if let Some(reply) = session.and_then(earlier) {
@@ -340,7 +346,7 @@ async fn open_session(
     match answered {
         Ok(Reply::OpenSession(reply)) => {
             if let OpenSessionReply::Opened { session, boot, .. } = reply {
-                contact.bind(Bound { boot, session }).await;
+                contact.bind(BoundSession { boot, session }).await;
             }
             Ok(NodeMessage::Session(reply))
         }
@@ -350,8 +356,8 @@ async fn open_session(
 
 /// Notifies the edge of changes to the slot table and the catalog until the connection ends.
 async fn tell_news(
-    contact: &Contact,
-    credentials: &Told,
+    contact: &EdgeConnection,
+    credentials: &SentCredentials,
     mut told: Notice,
     mut told_routes: Option<Revision>,
 ) {

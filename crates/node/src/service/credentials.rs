@@ -1,6 +1,6 @@
 //! Tells an edge which kinds of credential the catalog has.
 
-use super::connection::Contact;
+use super::connection::EdgeConnection;
 use tokio::sync::Mutex;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::model::identity::AcceptedCredentials;
@@ -13,17 +13,17 @@ const _: () = assert!(PROVIDERS_BYTES_MAX + 256 <= Class::Control.payload_max())
 
 /// What one edge has been told.
 #[derive(Default)]
-pub(super) struct Told(Mutex<Option<AcceptedCredentials>>);
+pub(super) struct SentCredentials(Mutex<Option<AcceptedCredentials>>);
 
-impl Told {
+impl SentCredentials {
     /// The message that brings the edge up to date, if it needs one. The caller must send it.
-    pub(super) async fn news(&self, contact: &Contact) -> Option<NodeMessage> {
+    pub(super) async fn news(&self, contact: &EdgeConnection) -> Option<NodeMessage> {
         news(contact, &mut *self.0.lock().await)
     }
 
     /// Brings the edge up to date. Call it before sending a message that names a revision, so that
     /// the edge never considers a revision applied while it accepts the credentials of an older one.
-    pub(super) async fn send_news(&self, contact: &Contact) {
+    pub(super) async fn send_news(&self, contact: &EdgeConnection) {
         // The lock is held until the message is queued, so that no other caller can overtake it.
         let mut told = self.0.lock().await;
         if let Some(message) = news(contact, &mut told) {
@@ -32,7 +32,7 @@ impl Told {
     }
 }
 
-fn news(contact: &Contact, told: &mut Option<AcceptedCredentials>) -> Option<NodeMessage> {
+fn news(contact: &EdgeConnection, told: &mut Option<AcceptedCredentials>) -> Option<NodeMessage> {
     if contact.protocol() < EDGE_PROTOCOL_2 {
         return None;
     }

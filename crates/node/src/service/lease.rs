@@ -1,17 +1,16 @@
 //! The Lease stream. It passes credential lookups, lease requests and replies to recalls to the
 //! issuer's task, in the order they arrive. Questions about seats go to [`seats`].
 
-use super::connection::{Contact, receive, write};
-use super::{Violation, many_networks, seats};
+use super::connection::{EdgeConnection, receive, write};
+use super::{ProtocolViolation, many_networks, seats};
 use crate::base::clock;
 use crate::issuer::Input;
-use crate::issuer::outgoing::Waiting;
+use crate::issuer::outgoing::QueuedMessage;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tollgate_core::base::ids::SLOTS;
 use tollgate_core::model::share::SHARE_LINES_MAX;
-use tollgate_core::protocol::message::{EdgeMessage, SlotDemand, SlotLease};
-use tollgate_core::quota::lessee::LEASE_LINES_MAX;
+use tollgate_core::protocol::message::{EdgeMessage, LEASE_LINES_MAX, SlotDemand, SlotLease};
 use tollgate_wire::quic::Framed;
 
 /// The maximum number of lines in one message, where each slot's part counts as one more. The
@@ -23,10 +22,10 @@ const MESSAGE_LINES_MAX: usize = 2 * LEASE_LINES_MAX;
 const _: () = assert!(SLOTS as usize + SHARE_LINES_MAX <= MESSAGE_LINES_MAX);
 
 pub(super) async fn serve(
-    contact: &Arc<Contact>,
+    contact: &Arc<EdgeConnection>,
     framed: Framed,
-    queue: mpsc::Receiver<Waiting>,
-) -> Result<(), Violation> {
+    queue: mpsc::Receiver<QueuedMessage>,
+) -> Result<(), ProtocolViolation> {
     let Framed { writer, mut reader } = framed;
     let writing = write(writer, queue);
     let (claims, queued_claims) = mpsc::channel(seats::CLAIMS_MAX);
@@ -66,11 +65,11 @@ fn lines(message: &EdgeMessage) -> usize {
     }
 }
 
-async fn take(contact: &Contact, message: EdgeMessage) -> Result<(), Violation> {
+async fn take(contact: &EdgeConnection, message: EdgeMessage) -> Result<(), ProtocolViolation> {
     let service = &contact.service;
     let found = lines(&message);
     if found > MESSAGE_LINES_MAX {
-        return Err(Violation::Protocol(format!(
+        return Err(ProtocolViolation::Protocol(format!(
             "{} of {found} lines: expected {MESSAGE_LINES_MAX} at most, with one for each slot",
             super::control::name(&message)
         )));
@@ -83,7 +82,7 @@ async fn take(contact: &Contact, message: EdgeMessage) -> Result<(), Violation> 
         EdgeMessage::Estimates(asks) => asks.boot,
         other => {
             let found = super::control::name(other);
-            return Err(Violation::Protocol(format!(
+            return Err(ProtocolViolation::Protocol(format!(
                 "{found} on the Lease stream: expected Resolve, Lease, Held or Demand"
             )));
         }

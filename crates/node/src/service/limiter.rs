@@ -19,7 +19,7 @@ pub(crate) struct ConnectionLimiter<C> {
 
 /// What becomes of a newcomer.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Entry<C> {
+pub(crate) enum LimiterDecision<C> {
     /// There is a place.
     Free,
     /// There is one once this connection, which has none any more, is closed.
@@ -39,8 +39,8 @@ impl<C> ConnectionLimiter<C> {
     }
 
     /// A connection comes; `number` is higher than that of any before.
-    pub(crate) fn enter(&mut self, edge: &Name, number: u64, connection: C) -> Entry<C> {
-        let mut entry = Entry::Free;
+    pub(crate) fn enter(&mut self, edge: &Name, number: u64, connection: C) -> LimiterDecision<C> {
+        let mut entry = LimiterDecision::Free;
         if self.taken >= self.places {
             let has = self.edges.get(edge).map_or(0, BTreeMap::len);
             let most = self.edges.iter_mut().max_by_key(|(_, theirs)| theirs.len());
@@ -50,10 +50,10 @@ impl<C> ConnectionLimiter<C> {
                 .filter(|(_, theirs)| theirs.len() >= has + 2)
                 .and_then(|(_, theirs)| theirs.pop_last());
             let Some((_, evicted)) = evicted else {
-                return Entry::Refused;
+                return LimiterDecision::Refused;
             };
             self.taken -= 1;
-            entry = Entry::InPlaceOf(evicted);
+            entry = LimiterDecision::InPlaceOf(evicted);
         }
         self.taken += 1;
         let theirs = self.edges.entry(edge.clone()).or_default();
@@ -86,22 +86,26 @@ mod tests {
             limiter.enter(edge, number, number)
         };
         for _ in 0..4 {
-            assert_eq!(enter(&mut limiter, greedy), Entry::Free);
+            assert_eq!(enter(&mut limiter, greedy), LimiterDecision::Free);
         }
-        assert_eq!(enter(&mut limiter, greedy), Entry::Refused, "of its own");
-        assert_eq!(enter(&mut limiter, one), Entry::InPlaceOf(4));
-        assert_eq!(enter(&mut limiter, other), Entry::InPlaceOf(3));
+        assert_eq!(
+            enter(&mut limiter, greedy),
+            LimiterDecision::Refused,
+            "of its own"
+        );
+        assert_eq!(enter(&mut limiter, one), LimiterDecision::InPlaceOf(4));
+        assert_eq!(enter(&mut limiter, other), LimiterDecision::InPlaceOf(3));
         assert_eq!(
             enter(&mut limiter, one),
-            Entry::Refused,
+            LimiterDecision::Refused,
             "it has one of four"
         );
-        assert_eq!(enter(&mut limiter, greedy), Entry::Refused);
+        assert_eq!(enter(&mut limiter, greedy), LimiterDecision::Refused);
 
         // The end of one that had lost its place.
         limiter.leave(greedy, 4);
-        assert_eq!(enter(&mut limiter, one), Entry::Refused);
+        assert_eq!(enter(&mut limiter, one), LimiterDecision::Refused);
         limiter.leave(greedy, 1);
-        assert_eq!(enter(&mut limiter, one), Entry::Free);
+        assert_eq!(enter(&mut limiter, one), LimiterDecision::Free);
     }
 }

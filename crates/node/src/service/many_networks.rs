@@ -2,8 +2,8 @@
 //!
 //! A report gets no answer. If it is lost, the edge repeats it as long as the key is used in that way.
 
-use super::Violation;
-use super::connection::Contact;
+use super::ProtocolViolation;
+use super::connection::EdgeConnection;
 use tokio::sync::mpsc;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::protocol::command::{Command, ManyNetworks};
@@ -14,13 +14,13 @@ pub(super) const REPORTS_MAX: usize = 256;
 
 /// Queues a report for [`propose`], unless the ledger has no use for it.
 pub(super) async fn take(
-    contact: &Contact,
+    contact: &EdgeConnection,
     report: ManyNetworks,
     reports: &mpsc::Sender<ManyNetworks>,
-) -> Result<(), Violation> {
+) -> Result<(), ProtocolViolation> {
     contact.bound().await?;
     if contact.protocol() < EDGE_PROTOCOL_2 {
-        return Err(Violation::Protocol(format!(
+        return Err(ProtocolViolation::Protocol(format!(
             "ManyNetworks on a connection of protocol {}: it needs protocol {EDGE_PROTOCOL_2}",
             contact.protocol()
         )));
@@ -33,7 +33,7 @@ pub(super) async fn take(
 }
 
 /// Proposes the queued reports until the queue is closed.
-pub(super) async fn propose(contact: &Contact, mut queue: mpsc::Receiver<ManyNetworks>) {
+pub(super) async fn propose(contact: &EdgeConnection, mut queue: mpsc::Receiver<ManyNetworks>) {
     while let Some(report) = queue.recv().await {
         let command = Command::ManyNetworks(Tagged(report));
         if let Err(error) = contact.service.proposer.propose(&command).await {

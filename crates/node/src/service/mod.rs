@@ -143,14 +143,14 @@ pub struct ServiceCounts {
 
 /// The boot a connection serves, and the session it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Bound {
+pub(crate) struct BoundSession {
     pub(crate) boot: Boot,
     pub(crate) session: SessionId,
 }
 
 /// What an edge did that ends its connection.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Violation {
+pub(crate) enum ProtocolViolation {
     /// A `Hello` that does not fit.
     #[error("{0}")]
     Hello(String),

@@ -9,8 +9,8 @@
 //! edges are proposed together. Otherwise thousands of edges would cause a log entry, and a flush
 //! on every node, for every few reports.
 
-use super::connection::{Contact, flush, push, receive};
-use super::{Bound, Violation, count};
+use super::connection::{EdgeConnection, flush, push, receive};
+use super::{BoundSession, ProtocolViolation, count};
 use crate::base::clock;
 use crate::raft::consensus::ProposeError;
 use std::sync::Arc;
@@ -29,7 +29,10 @@ use tollgate_wire::quic::Framed;
 /// its next report is not delayed.
 const MORE_MS: u64 = 100;
 
-pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), Violation> {
+pub(super) async fn serve(
+    contact: &Arc<EdgeConnection>,
+    framed: Framed,
+) -> Result<(), ProtocolViolation> {
     let Framed {
         mut writer,
         mut reader,
@@ -50,7 +53,7 @@ pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), 
                 .await?
             }
             EdgeMessage::CloseSession { last_seq } => {
-                let Bound { boot, session } = contact.bound().await?;
+                let BoundSession { boot, session } = contact.bound().await?;
                 let close = CloseSession {
                     session,
                     boot,
@@ -72,7 +75,7 @@ pub(super) async fn serve(contact: &Arc<Contact>, framed: Framed) -> Result<(), 
             }
             other => {
                 let found = super::control::name(&other);
-                return Err(Violation::Protocol(format!(
+                return Err(ProtocolViolation::Protocol(format!(
                     "{found} on the Report stream: expected Report or CloseSession"
                 )));
             }
@@ -96,11 +99,11 @@ fn patience(now: Mono, answered_at: Option<Mono>) -> Duration {
 }
 
 async fn settle(
-    contact: &Contact,
+    contact: &EdgeConnection,
     report: Report,
     date: Option<Tagged<ReportDate>>,
     patience: Duration,
-) -> Result<NodeMessage, Violation> {
+) -> Result<NodeMessage, ProtocolViolation> {
     let Some(bound) = contact.bound_for(report.boot).await? else {
         // What the ledger would say.
         return Ok(NodeMessage::Report(SessionAnswer {
@@ -111,7 +114,7 @@ async fn settle(
     };
     // The session is unknown here if the boot was fenced before its connection was made.
     if report.session != bound.session && bound.session != SessionId(0) {
-        return Err(Violation::Protocol(format!(
+        return Err(ProtocolViolation::Protocol(format!(
             "a report of session {} on the connection of session {}",
             report.session, bound.session
         )));
@@ -148,12 +151,12 @@ async fn settle(
 /// Handles a missing or mismatched reply by asking the edge to retry. A request that can never
 /// succeed closes the connection instead.
 pub(super) fn unavailable(
-    contact: &Contact,
+    contact: &EdgeConnection,
     answered: Result<Reply, ProposeError>,
-) -> Result<NodeMessage, Violation> {
+) -> Result<NodeMessage, ProtocolViolation> {
     count(&contact.service.counts.unavailable);
     match answered {
-        Err(ProposeError::TooLarge { found, limit }) => Err(Violation::Protocol(format!(
+        Err(ProposeError::TooLarge { found, limit }) => Err(ProtocolViolation::Protocol(format!(
             "a message of {found} bytes, expected at most {limit}"
         ))),
         Err(error) => Ok(NodeMessage::Unavailable(error.to_string().into())),

@@ -4,8 +4,8 @@
 //! the log. The others are proposed, one command at a time for each edge. A question that cannot be
 //! answered is dropped, and the edge repeats it at another node.
 
-use super::connection::Contact;
-use super::{Violation, count};
+use super::connection::EdgeConnection;
+use super::{ProtocolViolation, count};
 use crate::base::clock;
 use tokio::sync::mpsc;
 use tollgate_core::base::tagged::Tagged;
@@ -19,19 +19,19 @@ pub(super) const CLAIMS_MAX: usize = 32 * SEAT_ASKS_MAX;
 
 /// Answers a message as far as the replica can, and queues the rest for [`propose`].
 pub(super) async fn take(
-    contact: &Contact,
+    contact: &EdgeConnection,
     SeatAsks { asks }: SeatAsks,
     claims: &mpsc::Sender<SeatAsk>,
-) -> Result<(), Violation> {
+) -> Result<(), ProtocolViolation> {
     contact.bound().await?;
     if contact.protocol() < EDGE_PROTOCOL_2 {
-        return Err(Violation::Protocol(format!(
+        return Err(ProtocolViolation::Protocol(format!(
             "Seats on a connection of protocol {}: it needs protocol {EDGE_PROTOCOL_2}",
             contact.protocol()
         )));
     }
     if asks.len() > SEAT_ASKS_MAX {
-        return Err(Violation::Protocol(format!(
+        return Err(ProtocolViolation::Protocol(format!(
             "Seats with {} questions: expected at most {SEAT_ASKS_MAX}",
             asks.len()
         )));
@@ -46,7 +46,7 @@ pub(super) async fn take(
 }
 
 /// Proposes the queued claims and renewals until the queue is closed.
-pub(super) async fn propose(contact: &Contact, mut queue: mpsc::Receiver<SeatAsk>) {
+pub(super) async fn propose(contact: &EdgeConnection, mut queue: mpsc::Receiver<SeatAsk>) {
     let service = &contact.service;
     let mut queued = Vec::new();
     while queue.recv_many(&mut queued, SEAT_ASKS_MAX).await > 0 {
@@ -70,7 +70,7 @@ pub(super) async fn propose(contact: &Contact, mut queue: mpsc::Receiver<SeatAsk
 
 /// Sends the answers that the replica has, and returns the questions that need the log. A replica
 /// that is not confirmed as current handles none of them.
-fn answer_from_replica(contact: &Contact, asks: Vec<SeatAsk>) -> Vec<SeatAsk> {
+fn answer_from_replica(contact: &EdgeConnection, asks: Vec<SeatAsk>) -> Vec<SeatAsk> {
     let service = &contact.service;
     let Some(now) = service.confirmation.confirmed_time(clock::mono()) else {
         count(&service.counts.unavailable);
@@ -81,7 +81,7 @@ fn answer_from_replica(contact: &Contact, asks: Vec<SeatAsk>) -> Vec<SeatAsk> {
     writes
 }
 
-fn send(contact: &Contact, answers: SeatAnswers) {
+fn send(contact: &EdgeConnection, answers: SeatAnswers) {
     let is_empty = answers.answers.is_empty();
     let message = NodeMessage::Seats(Tagged(answers));
     if !is_empty && !contact.outlet.lease.try_send(message) {

@@ -21,12 +21,11 @@ use serde_bytes::ByteBuf;
 
 use super::fault::{Doing, StoreError};
 use super::log::{entry_name, index_of};
-use super::machine::{Change, Machine, RestoreError};
+use super::machine::{Machine, MachineRestoreError, RecordChange};
 use super::record::{self, RECORD_BYTES_MAX};
-use super::state::Applied;
-use super::store::Shared;
-use crate::raft::form;
-use crate::raft::types::{LogId, StoredMembership};
+use super::state::AppliedPosition;
+use super::store::StoreShared;
+use crate::raft_types::{LogId, StoredMembership, form};
 
 /// How many records are written in one batch. A batch locks the store for about a millisecond.
 const SPREAD_SLICE: usize = 128;
@@ -54,7 +53,7 @@ type Packed = Vec<(ByteBuf, Option<ByteBuf>)>;
 
 /// What the records in tree `state` amount to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Checkpoint {
+pub(crate) struct StateCheckpoint {
     pub(crate) generation: u32,
     /// Counts checkpoints of this directory.
     pub(crate) number: u64,
@@ -74,7 +73,7 @@ pub(crate) struct Checkpoint {
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     /// The checkpoint that tree `state` holds.
-    pub(crate) current: Checkpoint,
+    pub(crate) current: StateCheckpoint,
     /// Records of other generations may still be there.
     pub(crate) leftovers: bool,
 }
@@ -142,7 +141,7 @@ pub(crate) fn restore(
     state: &sled::Tree,
     generation: u32,
     digest: u128,
-) -> Result<(), RestoreError> {
+) -> Result<(), MachineRestoreError> {
     let (prefix, archived) = (state_key(generation, b""), machine.archived_keys());
     let before = state.range(prefix.clone()..state_key(generation, &archived.start));
     let after = state
@@ -171,7 +170,7 @@ fn changes_key(number: u64, part: u32) -> Vec<u8> {
 }
 
 /// Reads the checkpoint record; none in a new store.
-pub(crate) fn read(state: &sled::Tree) -> Result<Option<Checkpoint>, StoreError> {
+pub(crate) fn read(state: &sled::Tree) -> Result<Option<StateCheckpoint>, StoreError> {
     let Some(value) = state.get(KEY_CHECKPOINT).doing("read from")? else {
         return Ok(None);
     };
@@ -180,7 +179,7 @@ pub(crate) fn read(state: &sled::Tree) -> Result<Option<Checkpoint>, StoreError>
 }
 
 /// Writes the checkpoint record.
-pub(crate) fn put(state: &sled::Tree, checkpoint: &Checkpoint) -> Result<(), StoreError> {
+pub(crate) fn put(state: &sled::Tree, checkpoint: &StateCheckpoint) -> Result<(), StoreError> {
     let value = record::wrap(KEY_CHECKPOINT, &record::encode(checkpoint)?);
     state
         .insert(KEY_CHECKPOINT, value)
@@ -191,10 +190,10 @@ pub(crate) fn put(state: &sled::Tree, checkpoint: &Checkpoint) -> Result<(), Sto
 /// Writes the changes since the last checkpoint, if anything was applied. It does not sync. The
 /// log's next sync makes the checkpoint durable, and until then the state can be replayed from the
 /// log.
-pub(crate) fn write(shared: &Shared, gate: &mut Gate) -> Result<(), StoreError> {
+pub(crate) fn write(shared: &StoreShared, gate: &mut Gate) -> Result<(), StoreError> {
     let (dirty, audit, applied, digest) = {
         let mut machine = shared.machine_mut()?;
-        let applied: Applied = shared.applied().clone();
+        let applied: AppliedPosition = shared.applied().clone();
         if applied.last == gate.current.applied {
             return Ok(());
         }
@@ -205,7 +204,7 @@ pub(crate) fn write(shared: &Shared, gate: &mut Gate) -> Result<(), StoreError> 
             machine.digest(),
         )
     };
-    let mut next = Checkpoint {
+    let mut next = StateCheckpoint {
         generation: gate.current.generation,
         number: gate.current.number + 1,
         parts: 0,
@@ -239,7 +238,7 @@ pub(crate) fn write(shared: &Shared, gate: &mut Gate) -> Result<(), StoreError> 
 }
 
 /// Divides changes into records of bounded size.
-fn pack(dirty: Vec<Change>) -> Vec<Packed> {
+fn pack(dirty: Vec<RecordChange>) -> Vec<Packed> {
     let mut packs = Vec::new();
     let mut pack = Packed::new();
     let mut bytes = 0;
@@ -275,11 +274,11 @@ fn spread(state: &sled::Tree, generation: u32, pack: &Packed) -> Result<(), Stor
 }
 
 /// Notes that the packed changes are in their records, and removes them.
-fn drop_changes(state: &sled::Tree, current: &mut Checkpoint) -> Result<(), StoreError> {
+fn drop_changes(state: &sled::Tree, current: &mut StateCheckpoint) -> Result<(), StoreError> {
     if current.parts == 0 {
         return Ok(());
     }
-    let spread = Checkpoint {
+    let spread = StateCheckpoint {
         parts: 0,
         ..current.clone()
     };
@@ -294,7 +293,7 @@ fn drop_changes(state: &sled::Tree, current: &mut Checkpoint) -> Result<(), Stor
 }
 
 /// Finishes a checkpoint that a crash interrupted, and removes changes that no checkpoint names.
-fn finish(state: &sled::Tree, current: &mut Checkpoint) -> Result<(), StoreError> {
+fn finish(state: &sled::Tree, current: &mut StateCheckpoint) -> Result<(), StoreError> {
     for part in 0..current.parts {
         let key = changes_key(current.number, part);
         let name = || {
@@ -321,7 +320,7 @@ pub(crate) fn load(
     state: &sled::Tree,
     audit: &sled::Tree,
     machine: &mut dyn Machine,
-) -> Result<Option<Checkpoint>, StoreError> {
+) -> Result<Option<StateCheckpoint>, StoreError> {
     let Some(mut checkpoint) = read(state)? else {
         return match records(state, 0).next() {
             None => Ok(None),
@@ -354,7 +353,7 @@ fn pause_after(took: Duration) -> Duration {
 /// writes a checkpoint if [`pause_after`] has passed, or if the machine needs one to free memory. It
 /// always writes one when the store closes.
 pub(crate) fn run(
-    shared: &Arc<Shared>,
+    shared: &Arc<StoreShared>,
     interval: Duration,
     wake: &crossbeam_channel::Receiver<()>,
 ) {
@@ -391,7 +390,7 @@ pub(crate) fn run(
 }
 
 /// Removes some of the records of other generations. Returns true if there may be more.
-fn remove_leftovers(shared: &Shared, generation: u32) -> Result<bool, StoreError> {
+fn remove_leftovers(shared: &StoreShared, generation: u32) -> Result<bool, StoreError> {
     let below = shared
         .state
         .range(vec![PREFIX_RECORD]..state_key(generation, b""));
@@ -407,7 +406,7 @@ fn remove_leftovers(shared: &Shared, generation: u32) -> Result<bool, StoreError
 }
 
 /// Removes a slice of the log's records behind the purged marker.
-fn remove_purged(shared: &Shared) -> Result<(), StoreError> {
+fn remove_purged(shared: &StoreShared) -> Result<(), StoreError> {
     let Some(purged) = shared.bounds().purged else {
         return Ok(());
     };

@@ -7,7 +7,7 @@
 //!   dropped the dirty pages, so a retry could report success although data was lost (PostgreSQL's
 //!   "fsyncgate", 2018).
 
-use super::machine::RestoreError;
+use super::machine::MachineRestoreError;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -110,7 +110,7 @@ pub enum StoreError {
         /// The state, with where its records came from.
         what: String,
         /// The machine's reason.
-        source: Box<RestoreError>,
+        source: Box<MachineRestoreError>,
     },
     /// A thread of the store is gone or an earlier write failed.
     #[error("the store has stopped: {words}")]
@@ -132,14 +132,14 @@ pub enum StoreError {
 impl StoreError {
     /// The error for records in `what` that cannot be restored. Damage calls for replacing the
     /// node, while data from a newer build calls for running that build.
-    pub(crate) fn restore(what: String, source: RestoreError) -> Self {
+    pub(crate) fn restore(what: String, source: MachineRestoreError) -> Self {
         match source {
-            RestoreError::Newer { found, known } => Self::Format {
+            MachineRestoreError::Newer { found, known } => Self::Format {
                 what,
                 found,
                 expected: known,
             },
-            RestoreError::Store(error @ Self::Format { .. }) => error,
+            MachineRestoreError::Store(error @ Self::Format { .. }) => error,
             source => Self::Restore {
                 what,
                 source: Box::new(source),

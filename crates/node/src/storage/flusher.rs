@@ -19,15 +19,15 @@ use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
 use super::fault::{self, At, StoreError};
-use super::mark::{Mark, Promise, Tail};
-use crate::raft::types::{TypeConfig, Vote};
+use super::mark::{MarkFile, Promise, Tail};
+use crate::raft_types::{TypeConfig, Vote};
 
 /// How many requests may wait for a sync before senders block. openraft has only a few in progress.
 const QUEUE_MAX: usize = 4096;
 
 /// What the newest write changes about the promise.
 #[derive(Debug)]
-pub(crate) enum Change {
+pub(crate) enum DurableChange {
     /// Nothing: only make what was written stable.
     None,
     /// The log now ends here.
@@ -37,14 +37,14 @@ pub(crate) enum Change {
 }
 
 /// The party to notify when a request is durable.
-pub(crate) enum Waiter {
+pub(crate) enum FlushWaiter {
     /// openraft, for an append.
     Append(IOFlushed<TypeConfig>),
     /// A caller of [`Flusher::sync`].
     Caller(oneshot::Sender<io::Result<()>>),
 }
 
-impl Waiter {
+impl FlushWaiter {
     fn tell(self, result: io::Result<()>) {
         match self {
             Self::Append(callback) => callback.io_completed(result),
@@ -55,8 +55,8 @@ impl Waiter {
 }
 
 struct Work {
-    change: Change,
-    waiter: Waiter,
+    change: DurableChange,
+    waiter: FlushWaiter,
 }
 
 /// Counts of what the flusher did, for metrics and tests.
@@ -80,10 +80,15 @@ pub(crate) struct Flusher {
 
 impl Flusher {
     /// Creates a flusher without starting its thread. `file` must be the store's own data file.
-    pub(crate) fn new(db: sled::Db, file: File, path: &Path, mark: Mark) -> (Self, Rounds) {
+    pub(crate) fn new(
+        db: sled::Db,
+        file: File,
+        path: &Path,
+        mark: MarkFile,
+    ) -> (Self, FlushRounds) {
         let (queue, requests) = crossbeam_channel::bounded(QUEUE_MAX);
         let counts = Arc::new(FlushCounts::default());
-        let rounds = Rounds {
+        let rounds = FlushRounds {
             requests,
             db,
             file,
@@ -101,7 +106,7 @@ impl Flusher {
     }
 
     /// Starts the thread that does the rounds; once.
-    pub(crate) fn start(&self, rounds: Rounds) -> Result<(), StoreError> {
+    pub(crate) fn start(&self, rounds: FlushRounds) -> Result<(), StoreError> {
         let path = rounds.path.clone();
         let thread = std::thread::Builder::new()
             .name("flusher".into())
@@ -112,7 +117,7 @@ impl Flusher {
     }
 
     /// Requests that everything written so far be made durable. Requests are answered in order.
-    pub(crate) fn submit(&self, change: Change, waiter: Waiter) {
+    pub(crate) fn submit(&self, change: DurableChange, waiter: FlushWaiter) {
         let work = Work { change, waiter };
         let refused = match &self.queue {
             Some(queue) => queue.send(work).err().map(|error| error.0),
@@ -125,9 +130,9 @@ impl Flusher {
     }
 
     /// Makes everything written so far stable, and waits for it.
-    pub(crate) async fn sync(&self, change: Change) -> io::Result<()> {
+    pub(crate) async fn sync(&self, change: DurableChange) -> io::Result<()> {
         let (sender, answer) = oneshot::channel();
-        self.submit(change, Waiter::Caller(sender));
+        self.submit(change, FlushWaiter::Caller(sender));
         answer
             .await
             .unwrap_or_else(|_| Err(io::Error::other("the flusher has stopped")))
@@ -151,17 +156,17 @@ impl Drop for Flusher {
 }
 
 /// The flusher's work. Its thread normally runs it, but a simulation can run it in virtual time.
-pub struct Rounds {
+pub struct FlushRounds {
     requests: Receiver<Work>,
     db: sled::Db,
     file: File,
     path: PathBuf,
-    mark: Mark,
+    mark: MarkFile,
     failed: Option<String>,
     counts: Arc<FlushCounts>,
 }
 
-impl Rounds {
+impl FlushRounds {
     fn run(mut self) {
         while let Ok(first) = self.requests.recv() {
             self.round(first);
@@ -234,9 +239,9 @@ impl Rounds {
 fn promise_after(mut promise: Promise, group: &[Work]) -> Promise {
     for work in group {
         match work.change {
-            Change::None => {}
-            Change::Tail(tail) => promise.tail = tail,
-            Change::Vote(vote) => promise.vote = Some(vote),
+            DurableChange::None => {}
+            DurableChange::Tail(tail) => promise.tail = tail,
+            DurableChange::Vote(vote) => promise.vote = Some(vote),
         }
     }
     promise

@@ -29,7 +29,7 @@ const BALLAST_CHUNK: usize = 1 << 20;
 
 /// Whose data a directory holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct DirectoryIdentity {
     /// Name of the cluster; no control characters.
     pub cluster: String,
     /// The incarnation with which the cluster began. A restore leaves it as it is, because a node
@@ -39,7 +39,7 @@ pub struct Identity {
     pub node: u64,
 }
 
-impl std::fmt::Display for Identity {
+impl std::fmt::Display for DirectoryIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -51,7 +51,7 @@ impl std::fmt::Display for Identity {
 
 /// The files of a data directory.
 #[derive(Clone, Debug)]
-pub(crate) struct Paths {
+pub(crate) struct DirectoryPaths {
     pub(crate) root: PathBuf,
     pub(crate) identity: PathBuf,
     pub(crate) lock: PathBuf,
@@ -61,7 +61,7 @@ pub(crate) struct Paths {
     pub(crate) snapshots: PathBuf,
 }
 
-impl Paths {
+impl DirectoryPaths {
     pub(crate) fn new(root: &Path) -> Self {
         Self {
             root: root.to_owned(),
@@ -124,7 +124,7 @@ pub(crate) fn rename_durably(from: &Path, to: &Path) -> Result<(), StoreError> {
 }
 
 /// Takes the directory for this process; held as long as the file is open.
-pub(crate) fn lock(paths: &Paths) -> Result<File, StoreError> {
+pub(crate) fn lock(paths: &DirectoryPaths) -> Result<File, StoreError> {
     let file = OpenOptions::new()
         .create(true)
         .truncate(false)
@@ -139,7 +139,7 @@ pub(crate) fn lock(paths: &Paths) -> Result<File, StoreError> {
     Ok(file)
 }
 
-fn identity_text(identity: &Identity, starts: u64) -> String {
+fn identity_text(identity: &DirectoryIdentity, starts: u64) -> String {
     let body = format!(
         "{IDENTITY_TITLE}{FORMAT}\ncluster = {}\nincarnation = {}\nnode = {}\nstarts = {starts}\n",
         identity.cluster, identity.incarnation, identity.node
@@ -151,7 +151,7 @@ fn identity_text(identity: &Identity, starts: u64) -> String {
 }
 
 /// Returns the format, and also the identity and start count if this build reads that format.
-fn parse_identity(text: &str) -> Option<(u32, Option<(Identity, u64)>)> {
+fn parse_identity(text: &str) -> Option<(u32, Option<(DirectoryIdentity, u64)>)> {
     let (body, checksum) = text.trim_end().rsplit_once("checksum = ")?;
     if format!("{:08x}", crc32fast::hash(body.as_bytes())) != checksum {
         return None;
@@ -174,7 +174,7 @@ fn parse_identity(text: &str) -> Option<(u32, Option<(Identity, u64)>)> {
     let incarnation = field("incarnation")?.parse().ok()?;
     let node = field("node")?.parse().ok()?;
     let starts = field("starts")?.parse().ok()?;
-    let identity = Identity {
+    let identity = DirectoryIdentity {
         cluster,
         incarnation,
         node,
@@ -183,7 +183,9 @@ fn parse_identity(text: &str) -> Option<(u32, Option<(Identity, u64)>)> {
 }
 
 /// Reads the directory's identity and start count. Returns `None` if the file does not exist.
-pub(crate) fn read_identity(paths: &Paths) -> Result<Option<(Identity, u64)>, StoreError> {
+pub(crate) fn read_identity(
+    paths: &DirectoryPaths,
+) -> Result<Option<(DirectoryIdentity, u64)>, StoreError> {
     let bytes = match fs::read(&paths.identity) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -213,15 +215,15 @@ pub(crate) fn read_identity(paths: &Paths) -> Result<Option<(Identity, u64)>, St
 
 /// Writes the identity with a start counted up, before anything is sent under it.
 pub(crate) fn write_identity(
-    paths: &Paths,
-    identity: &Identity,
+    paths: &DirectoryPaths,
+    identity: &DirectoryIdentity,
     starts: u64,
 ) -> Result<(), StoreError> {
     write_durably(&paths.identity, identity_text(identity, starts).as_bytes())
 }
 
 /// Reserves `bytes` of disk space. A failure is only a warning, because the store may still fit.
-pub(crate) fn keep_ballast(paths: &Paths, bytes: u64) {
+pub(crate) fn keep_ballast(paths: &DirectoryPaths, bytes: u64) {
     let held = fs::metadata(&paths.ballast).map_or(0, |metadata| metadata.len());
     if held >= bytes {
         return;
@@ -251,7 +253,7 @@ pub(crate) fn keep_ballast(paths: &Paths, bytes: u64) {
 }
 
 /// Deletes the ballast so that a start on a full disk can write. Returns true if there was any.
-pub(crate) fn drop_ballast(paths: &Paths) -> bool {
+pub(crate) fn drop_ballast(paths: &DirectoryPaths) -> bool {
     let dropped = fs::remove_file(&paths.ballast).is_ok();
     if dropped {
         tracing::warn!(
@@ -270,9 +272,9 @@ mod tests {
     #[test]
     fn an_identity_reads_back_and_any_flipped_bit_is_damage() {
         let dir = tempfile::tempdir().unwrap();
-        let paths = Paths::new(dir.path());
+        let paths = DirectoryPaths::new(dir.path());
         assert_eq!(read_identity(&paths).unwrap(), None);
-        let identity = Identity {
+        let identity = DirectoryIdentity {
             cluster: "a = b".into(),
             incarnation: 3,
             node: 9,
@@ -313,7 +315,7 @@ mod tests {
     #[test]
     fn a_folder_is_one_processes_own() {
         let dir = tempfile::tempdir().unwrap();
-        let paths = Paths::new(dir.path());
+        let paths = DirectoryPaths::new(dir.path());
         let held = lock(&paths).unwrap();
         assert!(matches!(lock(&paths), Err(StoreError::InUse { .. })));
         drop(held);

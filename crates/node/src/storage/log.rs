@@ -15,12 +15,12 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 
 use super::fault::{Doing, StoreError};
-use super::flusher::{Change, Waiter};
+use super::flusher::{DurableChange, FlushWaiter};
 use super::mark::{Promise, Tail};
 use super::record::{self, RECORD_BYTES_MAX};
-use super::store::Shared;
-use crate::raft::form::HasForm;
-use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
+use super::store::StoreShared;
+use crate::raft_types::form::HasForm;
+use crate::raft_types::{LogId, RaftEntry, TypeConfig, Vote};
 
 /// The maximum size of the entries returned at once for replication or applying. Any single entry
 /// fits.
@@ -161,11 +161,11 @@ pub(crate) fn index_of(key: &[u8]) -> Result<u64, StoreError> {
 /// The log half of a store, for openraft. Cloning copies a pointer.
 #[derive(Clone)]
 pub struct LogStore {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<StoreShared>,
 }
 
 impl LogStore {
-    fn read(&self, index: u64) -> Result<Option<(sled::IVec, Entry)>, StoreError> {
+    fn read(&self, index: u64) -> Result<Option<(sled::IVec, RaftEntry)>, StoreError> {
         let key = index.to_be_bytes();
         let Some(value) = self.shared.log.get(key).doing("read from")? else {
             return Ok(None);
@@ -180,7 +180,7 @@ impl LogStore {
     }
 
     /// Reads the entries in `start..end`, up to `bytes` in total but at least one if there is any.
-    fn read_range(&self, start: u64, end: u64, bytes: usize) -> Result<Vec<Entry>, StoreError> {
+    fn read_range(&self, start: u64, end: u64, bytes: usize) -> Result<Vec<RaftEntry>, StoreError> {
         let (start, end) = {
             let bounds = self.shared.bounds();
             (
@@ -213,7 +213,7 @@ impl LogStore {
         Ok(entries)
     }
 
-    fn write(&self, entry: Entry) -> Result<Tail, StoreError> {
+    fn write(&self, entry: RaftEntry) -> Result<Tail, StoreError> {
         let index = entry.log_id.index;
         let expected = {
             let bounds = self.shared.bounds();
@@ -272,7 +272,7 @@ impl LogStore {
         // missing.
         self.shared
             .flusher
-            .sync(Change::Tail(tail))
+            .sync(DurableChange::Tail(tail))
             .await
             .map_err(|error| StoreError::Stopped {
                 words: format!("cannot lower the mark: {error}"),
@@ -321,7 +321,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> Result<Vec<RaftEntry>, io::Error> {
         let (start, end) = resolve(&range);
         Ok(self.read_range(start, end, usize::MAX)?)
     }
@@ -330,7 +330,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         start: u64,
         end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> Result<Vec<RaftEntry>, io::Error> {
         Ok(self.read_range(start, end, READ_BYTES_MAX)?)
     }
 
@@ -338,13 +338,13 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
-    ) -> impl futures::Stream<Item = Result<Entry, io::Error>> + OptionalSend
+    ) -> impl futures::Stream<Item = Result<RaftEntry, io::Error>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = resolve(&range);
         let store = self.clone();
-        let ahead = std::collections::VecDeque::<Entry>::new();
+        let ahead = std::collections::VecDeque::<RaftEntry>::new();
         futures::stream::try_unfold((store, ahead, start), move |(store, mut ahead, next)| {
             let read = if ahead.is_empty() && next < end {
                 store.read_range(next, end, READ_BYTES_MAX)
@@ -384,7 +384,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         put_meta(&self.shared.meta, KEY_VOTE, vote)?;
-        self.shared.flusher.sync(Change::Vote(*vote)).await?;
+        self.shared.flusher.sync(DurableChange::Vote(*vote)).await?;
         self.shared.bounds().vote = Some(*vote);
         Ok(())
     }
@@ -411,14 +411,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         callback: IOFlushed<TypeConfig>,
     ) -> Result<(), io::Error>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
+        I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut change = Change::None;
+        let mut change = DurableChange::None;
         for entry in entries {
-            change = Change::Tail(Some(self.write(entry)?));
+            change = DurableChange::Tail(Some(self.write(entry)?));
         }
-        self.shared.flusher.submit(change, Waiter::Append(callback));
+        self.shared
+            .flusher
+            .submit(change, FlushWaiter::Append(callback));
         Ok(())
     }
 

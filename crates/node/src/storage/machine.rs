@@ -10,17 +10,17 @@ use std::sync::Arc;
 use super::fault::StoreError;
 
 /// One changed record: its key, and its content or `None` if it was removed.
-pub type Change = (Vec<u8>, Option<Vec<u8>>);
+pub type RecordChange = (Vec<u8>, Option<Vec<u8>>);
 
 /// All records of a state, one after another, as they are read from disk.
-pub type Records<'a> = &'a mut dyn Iterator<Item = Result<(Vec<u8>, Vec<u8>), StoreError>>;
+pub type StoredRecords<'a> = &'a mut dyn Iterator<Item = Result<(Vec<u8>, Vec<u8>), StoreError>>;
 
 /// Says why a machine could not apply an encoded command, without looking at its state.
 pub type CommandCheck = Arc<dyn Fn(&[u8]) -> Result<(), String> + Send + Sync>;
 
 /// Why records make no state.
 #[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
+pub enum MachineRestoreError {
     /// A record could not be read.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -90,11 +90,11 @@ pub trait Machine: Any + Send + Sync {
     fn digest(&self) -> u128;
 
     /// The records changed since the last call, each once, with what they are now.
-    fn take_dirty(&mut self) -> Vec<Change>;
+    fn take_dirty(&mut self) -> Vec<RecordChange>;
 
     /// Like [`Machine::take_dirty`], but may leave work to the returned function. The store calls
     /// that after it has released the lock that `apply` needs.
-    fn capture_dirty(&mut self) -> Box<dyn FnOnce() -> Vec<Change>> {
+    fn capture_dirty(&mut self) -> Box<dyn FnOnce() -> Vec<RecordChange>> {
         let changes = self.take_dirty();
         Box::new(move || changes)
     }
@@ -119,8 +119,12 @@ pub trait Machine: Any + Send + Sync {
     /// * `digest`: what the state must come to.
     ///
     /// # Errors
-    /// [`RestoreError`]; the state is then what it was.
-    fn restore(&mut self, records: Records<'_>, digest: u128) -> Result<(), RestoreError>;
+    /// [`MachineRestoreError`]; the state is then what it was.
+    fn restore(
+        &mut self,
+        records: StoredRecords<'_>,
+        digest: u128,
+    ) -> Result<(), MachineRestoreError>;
 
     /// Creates an empty machine of the same kind. A snapshot is restored into it while this one can
     /// still be read.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use super::fault::{At, StoreError};
 use super::folder;
-use crate::raft::types::Vote;
+use crate::raft_types::Vote;
 
 const MAGIC: [u8; 8] = *b"TGMARK\x00\x01";
 /// Slots lie a page apart: no device tears both with one write.
@@ -101,14 +101,14 @@ impl Promise {
 
 /// The open mark file.
 #[derive(Debug)]
-pub(crate) struct Mark {
+pub(crate) struct MarkFile {
     file: File,
     path: PathBuf,
     sequence: u64,
     promise: Promise,
 }
 
-impl Mark {
+impl MarkFile {
     /// Creates a mark that promises nothing, durably.
     pub(crate) fn create(path: &Path) -> Result<Self, StoreError> {
         let promise = Promise::default();
@@ -209,31 +209,31 @@ mod tests {
     fn the_newest_promise_survives_and_a_torn_slot_leaves_the_one_before() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("mark");
-        let mut mark = Mark::create(&path).unwrap();
+        let mut mark = MarkFile::create(&path).unwrap();
         assert_eq!(mark.promise(), Promise::default());
         for index in 0..5 {
             mark.write(promise(index)).unwrap();
         }
         drop(mark);
-        assert_eq!(Mark::open(&path).unwrap().promise(), promise(4));
+        assert_eq!(MarkFile::open(&path).unwrap().promise(), promise(4));
 
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[SLOT_STRIDE + 20] ^= 1;
         std::fs::write(&path, &bytes).unwrap();
         assert_eq!(
-            Mark::open(&path).unwrap().promise(),
+            MarkFile::open(&path).unwrap().promise(),
             promise(3),
             "the older slot"
         );
 
         bytes[20] ^= 1;
         std::fs::write(&path, &bytes).unwrap();
-        let words = Mark::open(&path).unwrap_err().to_string();
+        let words = MarkFile::open(&path).unwrap_err().to_string();
         assert!(
             words.contains("the mark") && words.contains("no intact slot"),
             "{words}"
         );
         std::fs::write(&path, b"").unwrap();
-        assert!(Mark::open(&path).is_err(), "an empty mark is no mark");
+        assert!(MarkFile::open(&path).is_err(), "an empty mark is no mark");
     }
 }

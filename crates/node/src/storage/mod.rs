@@ -38,11 +38,16 @@ mod store;
 pub use fault::{EXIT_STORAGE, EXIT_SYNC_FAILED, REBUILD, StoreError};
 pub use flusher::FlushCounts;
 #[doc(hidden)]
-pub use flusher::Rounds;
-pub use folder::Identity;
+pub use flusher::FlushRounds;
+pub use folder::DirectoryIdentity;
 pub use log::{LogStore, READ_BYTES_MAX};
-pub use machine::{Change, CommandCheck, Machine, Records, RestoreError, of_one_kind};
+pub use machine::{
+    CommandCheck, Machine, MachineRestoreError, RecordChange, StoredRecords, of_one_kind,
+};
 pub use record::RECORD_BYTES_MAX;
 pub use snapshot::SnapshotFile;
-pub use state::{Builder, StateStore};
+pub use state::{SnapshotBuilder, StateStore};
 pub use store::{SharedMachine, Store, StoreConfig};
+
+/// A snapshot on disk, with what it covers.
+pub type Snapshot = openraft::alias::SnapshotOf<crate::raft_types::TypeConfig, SnapshotFile>;

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use crate::raft::types::Entry;
+use crate::raft_types::RaftEntry;
 
 /// Bytes of records kept: several rounds of the proposer.
 pub(crate) const RECENT_BYTES_MAX: usize = 4 << 20;
@@ -15,13 +15,13 @@ pub(crate) const RECENT_BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Recent {
     /// Of consecutive indexes, each with the bytes of its record.
-    entries: VecDeque<(Entry, usize)>,
+    entries: VecDeque<(RaftEntry, usize)>,
     bytes: usize,
 }
 
 impl Recent {
     /// The entry was appended; `bytes` is its record's size.
-    pub(crate) fn push(&mut self, entry: Entry, bytes: usize) {
+    pub(crate) fn push(&mut self, entry: RaftEntry, bytes: usize) {
         let newest = self.entries.back().map(|(newest, _)| newest.log_id.index);
         if newest.is_some_and(|newest| newest.checked_add(1) != Some(entry.log_id.index)) {
             // The log began anew elsewhere: a snapshot was installed.
@@ -37,7 +37,7 @@ impl Recent {
     }
 
     /// The entry of an index, and its record's size.
-    pub(crate) fn get(&self, index: u64) -> Option<(Entry, usize)> {
+    pub(crate) fn get(&self, index: u64) -> Option<(RaftEntry, usize)> {
         let oldest = self.entries.front()?.0.log_id.index;
         let place = usize::try_from(index.checked_sub(oldest)?).ok()?;
         self.entries.get(place).cloned()
@@ -59,14 +59,14 @@ impl Recent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::LogId;
+    use crate::raft_types::LogId;
     use openraft::EntryPayload;
     use openraft::impls::leader_id_std::LeaderId;
     use openraft::vote::RaftLeaderId;
 
-    fn entry(term: u64, index: u64) -> Entry {
+    fn entry(term: u64, index: u64) -> RaftEntry {
         let log_id = LogId::new(LeaderId::new(term, 1).to_committed(), index);
-        Entry {
+        RaftEntry {
             log_id,
             payload: EntryPayload::Blank,
         }

@@ -7,8 +7,8 @@
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::fault::StoreError;
-use crate::raft::form::HasForm;
-use crate::raft::types::{Entry, LogId};
+use crate::raft_types::form::HasForm;
+use crate::raft_types::{LogId, RaftEntry};
 use tollgate_wire::codec;
 
 /// The maximum size of an encoded record. A page of sixteen still fits in sled's log (see
@@ -103,7 +103,7 @@ pub(crate) fn decode_form<T: HasForm>(
 const LOG_ID_BYTES: usize = 16;
 
 /// An entry's record without its envelope: term, index, encoded payload.
-pub(crate) fn encode_entry(entry: &Entry) -> Result<Vec<u8>, StoreError> {
+pub(crate) fn encode_entry(entry: &RaftEntry) -> Result<Vec<u8>, StoreError> {
     let payload = encode(&entry.payload.to_form())?;
     let mut body = Vec::with_capacity(LOG_ID_BYTES + payload.len());
     body.extend_from_slice(&entry.log_id.committed_leader_id().term.to_le_bytes());
@@ -128,9 +128,12 @@ pub(crate) fn log_id_of(
 }
 
 /// The entry of a record.
-pub(crate) fn decode_entry(body: &[u8], name: impl Fn() -> String) -> Result<Entry, StoreError> {
+pub(crate) fn decode_entry(
+    body: &[u8],
+    name: impl Fn() -> String,
+) -> Result<RaftEntry, StoreError> {
     let (log_id, payload) = log_id_of(body, &name)?;
-    Ok(Entry {
+    Ok(RaftEntry {
         log_id,
         payload: decode_form(payload, name)?,
     })
@@ -139,16 +142,16 @@ pub(crate) fn decode_entry(body: &[u8], name: impl Fn() -> String) -> Result<Ent
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::form::tests::{bytes, log_id, snapshot_meta};
-    use crate::raft::types::Payload;
-    use crate::storage::checkpoint::Checkpoint;
-    use crate::storage::snapshot::Head;
+    use crate::raft_types::Payload;
+    use crate::raft_types::form::tests::{bytes, log_id, snapshot_meta};
+    use crate::storage::checkpoint::StateCheckpoint;
+    use crate::storage::snapshot::SnapshotHead;
 
     /// Disks hold these bytes, so they may never change.
     #[test]
     fn entries_checkpoints_and_snapshot_headers_keep_their_bytes() {
         let name = String::new;
-        let entry = Entry {
+        let entry = RaftEntry {
             log_id: log_id(),
             payload: Payload::Normal(vec![7, 8].into()),
         };
@@ -157,7 +160,7 @@ mod tests {
         assert_eq!(decode_entry(&stored, name).unwrap(), entry);
 
         let membership = "010207 010101 02 0103613a31 0203623a32";
-        let checkpoint = Checkpoint {
+        let checkpoint = StateCheckpoint {
             generation: 1,
             number: 2,
             parts: 4,
@@ -168,9 +171,12 @@ mod tests {
         };
         let stored = bytes(&format!("01 02 04 0103fbe803 {membership} 05 0106"));
         assert_eq!(encode(&checkpoint).unwrap(), stored);
-        assert_eq!(decode::<Checkpoint>(&stored, name).unwrap(), checkpoint);
+        assert_eq!(
+            decode::<StateCheckpoint>(&stored, name).unwrap(),
+            checkpoint
+        );
 
-        let head = Head {
+        let head = SnapshotHead {
             cluster: "c".into(),
             incarnation: 1,
             meta: snapshot_meta(),
@@ -178,7 +184,7 @@ mod tests {
         };
         let stored = bytes(&format!("0163 01 0103fbe803 {membership} 00 05"));
         assert_eq!(encode(&head).unwrap(), stored);
-        assert_eq!(decode::<Head>(&stored, name).unwrap(), head);
+        assert_eq!(decode::<SnapshotHead>(&stored, name).unwrap(), head);
     }
 
     #[test]

@@ -20,13 +20,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::checkpoint::{self, Checkpoint};
+use super::checkpoint::{self, StateCheckpoint};
 use super::fault::{At, Doing, StoreError};
-use super::folder::{self, Identity};
+use super::folder::{self, DirectoryIdentity};
 use super::record::{self, RECORD_BYTES_MAX};
-use super::store::Shared;
-use crate::raft::form;
-use crate::raft::types::SnapshotMeta;
+use super::store::StoreShared;
+use crate::raft_types::{SnapshotMeta, form};
 
 const MAGIC: [u8; 8] = *b"TGSNAP\x00\x01";
 const HEAD_BYTES_MAX: usize = RECORD_BYTES_MAX;
@@ -38,7 +37,7 @@ const EXTENSION_PART: &str = "part";
 
 /// What a snapshot covers and whose it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct SnapshotHead {
     pub(crate) cluster: String,
     pub(crate) incarnation: u64,
     #[serde(with = "form")]
@@ -47,7 +46,7 @@ pub(crate) struct Head {
 }
 
 /// One piece of a snapshot.
-pub(crate) enum Part<'a> {
+pub(crate) enum SnapshotPart<'a> {
     /// A record of the state: key, content.
     State(&'a [u8], &'a [u8]),
     /// An audit entry: number, content.
@@ -105,13 +104,13 @@ impl Read for Positioned<'_> {
 }
 
 /// Reads from a file and hashes what goes by.
-struct Source<'a> {
+struct HashingReader<'a> {
     inner: BufReader<Positioned<'a>>,
     hasher: Xxh3,
     file: &'a SnapshotFile,
 }
 
-impl Source<'_> {
+impl HashingReader<'_> {
     fn take(&mut self, bytes: &mut [u8]) -> Result<(), StoreError> {
         match self.inner.read_exact(bytes) {
             Ok(()) => {
@@ -142,7 +141,7 @@ impl Source<'_> {
         Ok(length)
     }
 
-    fn head(&mut self) -> Result<Head, StoreError> {
+    fn head(&mut self) -> Result<SnapshotHead, StoreError> {
         let mut magic = [0; 8];
         self.take(&mut magic)?;
         if magic[..7] == MAGIC[..7] && magic[7] > MAGIC[7] {
@@ -172,7 +171,7 @@ impl Source<'_> {
     /// Reads all parts up to and including the end.
     fn parts(
         &mut self,
-        mut each: impl FnMut(Part<'_>) -> Result<(), StoreError>,
+        mut each: impl FnMut(SnapshotPart<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let (mut key, mut content) = (Vec::new(), Vec::new());
         let mut counts = [0_u64; 2];
@@ -191,8 +190,10 @@ impl Source<'_> {
             self.take(&mut key)?;
             self.take(&mut content)?;
             match (kind[0], <[u8; 8]>::try_from(key.as_slice())) {
-                (KIND_STATE, _) => each(Part::State(&key, &content))?,
-                (KIND_AUDIT, Ok(key)) => each(Part::Audit(u64::from_be_bytes(key), &content))?,
+                (KIND_STATE, _) => each(SnapshotPart::State(&key, &content))?,
+                (KIND_AUDIT, Ok(key)) => {
+                    each(SnapshotPart::Audit(u64::from_be_bytes(key), &content))?
+                }
                 (kind, _) => {
                     return Err(self
                         .file
@@ -279,7 +280,7 @@ impl SnapshotFile {
     pub fn audit_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let mut entries = Vec::new();
         self.each(|part| {
-            if let Part::Audit(sequence, content) = part {
+            if let SnapshotPart::Audit(sequence, content) = part {
                 entries.push((sequence, content.to_vec()));
             }
             Ok(())
@@ -302,7 +303,7 @@ impl SnapshotFile {
         }
     }
 
-    fn source(&self) -> Source<'_> {
+    fn source(&self) -> HashingReader<'_> {
         let inner = BufReader::with_capacity(
             1 << 16,
             Positioned {
@@ -310,7 +311,7 @@ impl SnapshotFile {
                 at: 0,
             },
         );
-        Source {
+        HashingReader {
             inner,
             hasher: Xxh3::new(),
             file: self,
@@ -318,7 +319,10 @@ impl SnapshotFile {
     }
 
     /// Reads the whole file and checks everything that can be checked without a machine.
-    pub(crate) fn verify(&self, owner: Option<&Identity>) -> Result<Head, StoreError> {
+    pub(crate) fn verify(
+        &self,
+        owner: Option<&DirectoryIdentity>,
+    ) -> Result<SnapshotHead, StoreError> {
         let mut source = self.source();
         let head = source.head()?;
         if let Some(owner) = owner
@@ -343,7 +347,7 @@ impl SnapshotFile {
     /// Hands out every part; call [`Self::verify`] first.
     pub(crate) fn each(
         &self,
-        each: impl FnMut(Part<'_>) -> Result<(), StoreError>,
+        each: impl FnMut(SnapshotPart<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let mut source = self.source();
         source.head()?;
@@ -386,14 +390,17 @@ pub(crate) fn incoming_path(dir: &Path, number: u64) -> PathBuf {
 }
 
 /// Writes the frozen checkpoint as a snapshot, durably. Reads one record at a time.
-pub(crate) fn write(shared: &Shared, frozen: &Checkpoint) -> Result<SnapshotFile, StoreError> {
+pub(crate) fn write(
+    shared: &StoreShared,
+    frozen: &StateCheckpoint,
+) -> Result<SnapshotFile, StoreError> {
     let meta = SnapshotMeta {
         last_log_id: frozen.applied,
         last_membership: frozen.membership.clone(),
     };
     let target = shared.paths.snapshots.join(file_name(&meta));
     let part = target.with_extension(EXTENSION_PART);
-    let head = record::encode(&Head {
+    let head = record::encode(&SnapshotHead {
         cluster: shared.identity.cluster.clone(),
         incarnation: shared.identity.incarnation,
         meta,
@@ -441,7 +448,10 @@ pub(crate) fn write(shared: &Shared, frozen: &Checkpoint) -> Result<SnapshotFile
 }
 
 /// The newest snapshot of a directory, verified; removes what a crash left half-written.
-pub(crate) fn find(dir: &Path, owner: &Identity) -> Result<Option<SnapshotFile>, StoreError> {
+pub(crate) fn find(
+    dir: &Path,
+    owner: &DirectoryIdentity,
+) -> Result<Option<SnapshotFile>, StoreError> {
     let mut names: Vec<PathBuf> = Vec::new();
     for item in fs::read_dir(dir).at("list", dir)? {
         let path = item.at("list", dir)?.path();

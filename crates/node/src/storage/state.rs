@@ -14,24 +14,25 @@ use tokio::sync::{OwnedMutexGuard, watch};
 
 use super::checkpoint::{self, Gate};
 use super::fault::{Doing, StoreError};
-use super::flusher::Change;
-use super::machine::RestoreError;
+use super::flusher::DurableChange;
+use super::machine::MachineRestoreError;
 use super::snapshot::{self, SnapshotFile};
-use super::store::Shared;
-use crate::raft::types::{
-    Entry, LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+use super::store::StoreShared;
+use crate::raft_types::{
+    EncodedReplies, LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig,
 };
+use crate::storage::Snapshot;
 
 /// How far the state in memory was applied.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedPosition {
     pub(crate) last: Option<LogId>,
     pub(crate) membership: StoredMembership,
 }
 
 /// The state half of a store, for openraft.
 pub struct StateStore {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<StoreShared>,
 }
 
 impl StateStore {
@@ -41,16 +42,16 @@ impl StateStore {
         self.shared.applied_index.subscribe()
     }
 
-    fn apply_one(&self, entry: Entry, answered: bool) -> Result<Replies, StoreError> {
+    fn apply_one(&self, entry: RaftEntry, answered: bool) -> Result<EncodedReplies, StoreError> {
         let mut machine = self.shared.machine_mut()?;
         let id = entry.log_id;
-        let mut replies = Replies::default();
+        let mut replies = EncodedReplies::default();
         let mut membership = None;
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(batch) => {
                 let applied = machine.try_apply(id.index, batch.bytes(), answered);
-                replies = Replies(applied.map_err(|why| {
+                replies = EncodedReplies(applied.map_err(|why| {
                     let what = format!("log entry {} {why}", id.index);
                     self.shared.stop_as_too_old(what)
                 })?);
@@ -84,7 +85,7 @@ async fn off_thread<T: Send + 'static>(
 
 impl RaftStateMachine<TypeConfig> for StateStore {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         let applied = self.shared.applied().clone();
@@ -108,7 +109,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
 
     /// Writes a checkpoint and freezes it. Returns `None` if another snapshot is being built and
     /// `force` is not set.
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let gate = self.shared.gate.clone();
         let gate = if force {
             gate.lock_owned().await
@@ -122,16 +123,16 @@ impl RaftStateMachine<TypeConfig> for StateStore {
             Ok(gate)
         })
         .await;
-        Some(Builder {
+        Some(SnapshotBuilder {
             shared: self.shared.clone(),
             frozen: Some(frozen),
         })
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         match self.try_create_snapshot_builder(true).await {
             Some(builder) => builder,
-            None => Builder {
+            None => SnapshotBuilder {
                 shared: self.shared.clone(),
                 frozen: None,
             },
@@ -152,7 +153,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         })
         .await?;
         // Durable before openraft purges the log it replaces.
-        self.shared.flusher.sync(Change::None).await?;
+        self.shared.flusher.sync(DurableChange::None).await?;
         self.shared.cover(meta.last_log_id);
         self.shared
             .applied_index
@@ -174,7 +175,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
 /// Verifies a snapshot and replaces the state with it. A crash at any point leaves either the old
 /// state or the new one.
 fn install(
-    shared: &Shared,
+    shared: &StoreShared,
     gate: &mut Gate,
     meta: &SnapshotMeta,
     received: &SnapshotFile,
@@ -194,7 +195,7 @@ fn install(
         .ok_or_else(|| StoreError::Stopped {
             words: "the state has run out of generation numbers".into(),
         })?;
-    let mut next = checkpoint::Checkpoint {
+    let mut next = checkpoint::StateCheckpoint {
         generation,
         number: gate.current.number + 1,
         parts: 0,
@@ -212,12 +213,12 @@ fn install(
     }
     received.each(|part| {
         match part {
-            snapshot::Part::State(key, content) => {
+            snapshot::SnapshotPart::State(key, content) => {
                 let full = checkpoint::state_key(next.generation, key);
                 let value = checkpoint::wrap_state(&full, content)?;
                 shared.state.insert(full, value).doing("write to")?;
             }
-            snapshot::Part::Audit(sequence, content) => {
+            snapshot::SnapshotPart::Audit(sequence, content) => {
                 checkpoint::put_audit(&shared.audit, sequence, content)?;
                 next.audit_head = next.audit_head.max(Some(sequence));
             }
@@ -229,7 +230,7 @@ fn install(
     let mut restored = shared.machine_mut()?.blank();
     checkpoint::restore(&mut *restored, &shared.state, next.generation, head.digest).map_err(
         |source| match source {
-            RestoreError::Newer { found, known } => shared.stop_as_too_old(format!(
+            MachineRestoreError::Newer { found, known } => shared.stop_as_too_old(format!(
                 "the leader's snapshot has cluster version {found}, and this build supports \
                  versions up to {known}"
             )),
@@ -239,7 +240,7 @@ fn install(
     {
         let mut machine = shared.machine_mut()?;
         machine.exchange(&mut *restored);
-        *shared.applied() = Applied {
+        *shared.applied() = AppliedPosition {
             last: meta.last_log_id,
             membership: meta.last_membership.clone(),
         };
@@ -254,12 +255,12 @@ fn install(
 }
 
 /// Builds one snapshot from a frozen checkpoint.
-pub struct Builder {
-    shared: Arc<Shared>,
+pub struct SnapshotBuilder {
+    shared: Arc<StoreShared>,
     frozen: Option<Result<OwnedMutexGuard<Gate>, StoreError>>,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
@@ -276,7 +277,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         })
         .await?;
         // The file alone would be enough, but with a durable checkpoint a restart need not load it.
-        self.shared.flusher.sync(Change::None).await?;
+        self.shared.flusher.sync(DurableChange::None).await?;
         self.shared.cover(file.meta().last_log_id);
         self.shared.replace_snapshot(file.clone())?;
         drop(gate);

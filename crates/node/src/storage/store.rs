@@ -22,15 +22,15 @@ use tokio::sync::watch;
 
 use super::checkpoint::{self, Gate};
 use super::fault::{At, Doing, StoreError};
-use super::flusher::{FlushCounts, Flusher, Rounds};
-use super::folder::{self, Identity, Paths};
+use super::flusher::{FlushCounts, FlushRounds, Flusher};
+use super::folder::{self, DirectoryIdentity, DirectoryPaths};
 use super::log::{self, Bounds, LogStore};
 use super::machine::{CommandCheck, Machine};
-use super::mark::{Mark, Promise};
+use super::mark::{MarkFile, Promise};
 use super::recent::Recent;
 use super::snapshot::{self, SnapshotFile};
-use super::state::{Applied, StateStore};
-use crate::raft::types::{LogId, Vote};
+use super::state::{AppliedPosition, StateStore};
+use crate::raft_types::{LogId, Vote};
 
 /// The size of sled's segments, which is large enough to keep every page out of unsynced blobs. It
 /// cannot change once a data directory exists.
@@ -48,7 +48,7 @@ pub struct StoreConfig {
     /// The directory; created when absent.
     pub dir: PathBuf,
     /// Whose data it must hold.
-    pub identity: Identity,
+    pub identity: DirectoryIdentity,
     /// Memory for sled's pages, in bytes.
     pub cache_bytes: u64,
     /// The minimum time between two checkpoints. Slow checkpoints extend it to at most 5 s. A
@@ -62,7 +62,7 @@ impl StoreConfig {
     /// Uses the defaults: a 64 MiB cache, 8 MiB of ballast, and a checkpoint every 500 ms, so that
     /// a frequently changed record is rarely written.
     #[must_use]
-    pub fn new(dir: impl Into<PathBuf>, identity: Identity) -> Self {
+    pub fn new(dir: impl Into<PathBuf>, identity: DirectoryIdentity) -> Self {
         Self {
             dir: dir.into(),
             identity,
@@ -74,9 +74,9 @@ impl StoreConfig {
 }
 
 /// What all parts of an open store share.
-pub(crate) struct Shared {
-    pub(crate) identity: Identity,
-    pub(crate) paths: Paths,
+pub(crate) struct StoreShared {
+    pub(crate) identity: DirectoryIdentity,
+    pub(crate) paths: DirectoryPaths,
     pub(crate) log: sled::Tree,
     pub(crate) meta: sled::Tree,
     pub(crate) state: sled::Tree,
@@ -89,7 +89,7 @@ pub(crate) struct Shared {
     pub(crate) appended_bytes: AtomicU64,
     pub(crate) applied_index: watch::Sender<Option<u64>>,
     machine: SharedMachine,
-    applied: Mutex<Applied>,
+    applied: Mutex<AppliedPosition>,
     bounds: Mutex<Bounds>,
     recent: Mutex<Recent>,
     snapshot: Mutex<Option<SnapshotFile>>,
@@ -106,7 +106,7 @@ fn hold<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Shared {
+impl StoreShared {
     pub(crate) fn bounds(&self) -> MutexGuard<'_, Bounds> {
         hold(&self.bounds)
     }
@@ -115,7 +115,7 @@ impl Shared {
         hold(&self.recent)
     }
 
-    pub(crate) fn applied(&self) -> MutexGuard<'_, Applied> {
+    pub(crate) fn applied(&self) -> MutexGuard<'_, AppliedPosition> {
         hold(&self.applied)
     }
 
@@ -173,7 +173,7 @@ impl Shared {
 
 /// An open data directory. Dropping the last handle writes a final checkpoint and closes it.
 pub struct Store {
-    shared: Arc<Shared>,
+    shared: Arc<StoreShared>,
     checkpointer: Option<JoinHandle<()>>,
     starts: u64,
 }
@@ -199,7 +199,7 @@ impl Store {
     }
 
     /// Like [`Self::open`], but starts no threads, for simulations in virtual time. Writes become
-    /// durable only when the caller runs the [`Rounds`], and checkpoints are written only for
+    /// durable only when the caller runs the [`FlushRounds`], and checkpoints are written only for
     /// snapshots.
     ///
     /// # Errors
@@ -208,8 +208,8 @@ impl Store {
     pub fn open_by_hand(
         config: &StoreConfig,
         machine: SharedMachine,
-    ) -> Result<(Self, Rounds), StoreError> {
-        let paths = Paths::new(&config.dir);
+    ) -> Result<(Self, FlushRounds), StoreError> {
+        let paths = DirectoryPaths::new(&config.dir);
         folder::create_dir(&paths.root)?;
         let lock = folder::lock(&paths)?;
         super::backup::refuse_interrupted(&paths.root)?;
@@ -237,12 +237,12 @@ impl Store {
         let data = paths.sled.join("db");
         let file = File::open(&data).at("open", &data)?;
         let (flusher, rounds) = Flusher::new(db, file, &data, mark);
-        let applied = Applied {
+        let applied = AppliedPosition {
             last: gate.current.applied,
             membership: gate.current.membership.clone(),
         };
         let [log, meta, state, audit] = trees;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(StoreShared {
             identity: config.identity.clone(),
             paths,
             log,
@@ -383,7 +383,7 @@ type Trees = [sled::Tree; 4];
 /// tries once more.
 fn open_trees(
     config: &StoreConfig,
-    paths: &Paths,
+    paths: &DirectoryPaths,
     is_new: bool,
 ) -> Result<(sled::Db, Trees), StoreError> {
     if !is_new && !paths.sled.join("db").is_file() {
@@ -414,7 +414,10 @@ fn open_trees(
     Ok((db, trees))
 }
 
-fn open_sled(config: &StoreConfig, paths: &Paths) -> Result<(sled::Db, Trees), StoreError> {
+fn open_sled(
+    config: &StoreConfig,
+    paths: &DirectoryPaths,
+) -> Result<(sled::Db, Trees), StoreError> {
     let sled_config = sled::Config::new()
         .path(&paths.sled)
         .segment_size(SEGMENT_BYTES)
@@ -470,9 +473,9 @@ fn open_sled(config: &StoreConfig, paths: &Paths) -> Result<(sled::Db, Trees), S
     }
 }
 
-fn open_mark(paths: &Paths, is_new: bool, trees: &Trees) -> Result<Mark, StoreError> {
+fn open_mark(paths: &DirectoryPaths, is_new: bool, trees: &Trees) -> Result<MarkFile, StoreError> {
     if !is_new {
-        return Mark::open(&paths.mark).map_err(|error| match error {
+        return MarkFile::open(&paths.mark).map_err(|error| match error {
             StoreError::Io { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
                 StoreError::damaged(
                     missing_mark(&paths.mark),
@@ -485,7 +488,7 @@ fn open_mark(paths: &Paths, is_new: bool, trees: &Trees) -> Result<Mark, StoreEr
     }
     // Without an identity file, either the directory is new or the file was deleted.
     let used = trees.iter().any(|tree| !tree.is_empty());
-    let promised = match Mark::open(&paths.mark) {
+    let promised = match MarkFile::open(&paths.mark) {
         Ok(mark) => mark.promise() != Promise::default(),
         Err(StoreError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
             false
@@ -499,7 +502,7 @@ fn open_mark(paths: &Paths, is_new: bool, trees: &Trees) -> Result<Mark, StoreEr
             "the file written at the first start",
         ));
     }
-    Mark::create(&paths.mark)
+    MarkFile::create(&paths.mark)
 }
 
 fn missing_mark(path: &Path) -> String {

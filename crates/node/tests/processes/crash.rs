@@ -28,7 +28,7 @@ use openraft::storage::{
 };
 use openraft::type_config::TypeConfigExt;
 use tollgate_node::config::ServerConfig;
-use tollgate_node::raft::types::{Entry, LogId, TypeConfig, Vote};
+use tollgate_node::raft_types::{LogId, RaftEntry, TypeConfig, Vote};
 use tollgate_node::server::Server;
 use tollgate_node::storage::{
     EXIT_STORAGE, EXIT_SYNC_FAILED, LogStore, SnapshotFile, StateStore, Store,
@@ -54,7 +54,7 @@ fn stop(error: &dyn std::fmt::Display) -> ! {
 }
 
 /// What is written under an index: the mark by which the layer's event log follows it, and noise.
-fn content(term: u64, index: u64) -> Entry {
+fn content(term: u64, index: u64) -> RaftEntry {
     let mut noise = (index + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ term;
     let length = match index % 12 {
         11 => 60_000,
@@ -93,7 +93,7 @@ struct Child {
 impl Child {
     /// Appends without waiting, as openraft does.
     async fn append(&mut self, count: u64) {
-        let entries: Vec<Entry> = (self.next..self.next + count)
+        let entries: Vec<RaftEntry> = (self.next..self.next + count)
             .map(|index| content(self.term, index))
             .collect();
         self.next += count;
@@ -316,7 +316,7 @@ impl Told {
         if purged > applied.map_or(0, |index| index + 1) {
             return Err(format!("purged to {purged}, the state ends at {applied:?}"));
         }
-        let found: BTreeMap<u64, Entry> = log
+        let found: BTreeMap<u64, RaftEntry> = log
             .try_get_log_entries(..)
             .await
             .map_err(|error| error.to_string())?

@@ -13,18 +13,18 @@ use std::time::Duration;
 
 use crate::nodes::{Cluster, eventually, until};
 use tollgate_core::base::ids::NodeId;
-use tollgate_node::consensus::{Consensus, PROPOSE_DEADLINE};
-use tollgate_node::raft::{Heir, ProposeError, Settings};
+use tollgate_node::raft::consensus::{Consensus, PROPOSE_DEADLINE};
+use tollgate_node::raft::{Heir, RaftProposeError, RaftSettings};
 
 /// Longer than several elections: what a cut lasts.
 const SEVERAL_ELECTIONS: Duration = Duration::from_secs(3);
 
 /// Room for a busy machine: a heartbeat is sent every 100 ms.
-fn settings() -> Settings {
-    Settings {
+fn settings() -> RaftSettings {
+    RaftSettings {
         election_min_ms: 400,
         election_max_ms: 800,
-        ..Settings::default()
+        ..RaftSettings::default()
     }
 }
 
@@ -79,7 +79,7 @@ async fn a_node_whose_proposer_has_ended_must_stop() {
     cluster.break_clocks();
     let fate = raft.propose(b"command".to_vec()).await;
     assert!(
-        matches!(fate, Err(ProposeError::UnknownFate(_))),
+        matches!(fate, Err(RaftProposeError::UnknownFate(_))),
         "{fate:?}"
     );
     let words = until("the reason to stop", || raft.fatal().borrow().clone()).await;
@@ -171,7 +171,7 @@ async fn a_leader_without_a_quorum_confirms_nothing_and_says_what_became_of_comm
     assert!(
         matches!(
             error,
-            ProposeError::UnknownFate(_) | ProposeError::NotTaken(_)
+            RaftProposeError::UnknownFate(_) | RaftProposeError::NotTaken(_)
         ),
         "{error}"
     );
@@ -304,7 +304,7 @@ async fn leave_one_behind(cluster: &mut Cluster) -> (u64, u64, u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_node_that_was_away_too_long_gets_a_snapshot() {
-    let small = Settings {
+    let small = RaftSettings {
         snapshot_entries: 60,
         keep_entries: 10,
         put_off_max: 2,
@@ -332,7 +332,7 @@ async fn a_node_that_was_away_too_long_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_snapshot_that_comes_twice_is_not_kept_twice() {
-    let small = Settings {
+    let small = RaftSettings {
         snapshot_entries: 20,
         keep_entries: 5,
         put_off_max: 1,
@@ -352,7 +352,7 @@ async fn a_snapshot_that_comes_twice_is_not_kept_twice() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_node_catches_up_though_its_snapshot_is_old_when_it_comes() {
-    let small = Settings {
+    let small = RaftSettings {
         snapshot_entries: 20,
         keep_entries: 5,
         ..settings()
@@ -410,7 +410,7 @@ async fn the_largest_commands_pass_between_nodes() {
     let cluster = Cluster::start(3, settings()).await;
     let leader = cluster.leader_among(&[1, 2, 3]).await;
     cluster.write(leader, "k", "v").await;
-    let largest = vec![b'x'; tollgate_node::machine::COMMAND_BYTES_MAX - 10];
+    let largest = vec![b'x'; tollgate_node::raft_types::batch::COMMAND_BYTES_MAX - 10];
     let mut waiting = Vec::new();
     for write in 0..60 {
         let raft = &cluster.node(1 + write % 3).raft;
@@ -477,17 +477,17 @@ async fn what_cannot_be_taken_is_refused_at_once() {
     let raft = &cluster.node(1).raft;
     let error = raft.propose(vec![0; 70_000]).await.unwrap_err();
     assert!(
-        matches!(error, ProposeError::TooLarge { found: 70_000, .. }),
+        matches!(error, RaftProposeError::TooLarge { found: 70_000, .. }),
         "{error}"
     );
     // The largest that is taken fits the store.
-    let ProposeError::TooLarge { limit, .. } = error else {
+    let RaftProposeError::TooLarge { limit, .. } = error else {
         unreachable!()
     };
     raft.propose(vec![0; limit]).await.unwrap();
     let refused = raft.propose(vec![0; limit + 1]).await.unwrap_err();
     assert!(
-        matches!(refused, ProposeError::TooLarge { .. }),
+        matches!(refused, RaftProposeError::TooLarge { .. }),
         "{refused}"
     );
     // More than the queue holds, queued without giving way: the rest is refused, what was taken is
@@ -505,7 +505,7 @@ async fn what_cannot_be_taken_is_refused_at_once() {
 
     raft.shutdown().await;
     let error = raft.propose(b"late".to_vec()).await.unwrap_err();
-    assert_eq!(error, ProposeError::Stopped);
+    assert_eq!(error, RaftProposeError::Stopped);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -514,7 +514,7 @@ async fn a_bug_in_apply_stops_the_node() {
     cluster.leader_among(&[1]).await;
     let raft = &cluster.node(1).raft;
     let error = raft.propose(b"panic".to_vec()).await.unwrap_err();
-    assert!(matches!(error, ProposeError::UnknownFate(_)), "{error}");
+    assert!(matches!(error, RaftProposeError::UnknownFate(_)), "{error}");
     let mut fatal = raft.fatal();
     let words = tokio::time::timeout(Duration::from_secs(30), fatal.wait_for(Option::is_some));
     let words = words.await.unwrap().unwrap().clone().unwrap();

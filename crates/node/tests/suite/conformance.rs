@@ -5,7 +5,7 @@
 use crate::toy;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
-use tollgate_node::raft::types::TypeConfig;
+use tollgate_node::raft_types::TypeConfig;
 use tollgate_node::storage::{LogStore, StateStore, Store};
 
 struct Builder;

@@ -9,10 +9,11 @@ use std::sync::Once;
 use crate::toy::{self, append, apply, entry, log_id};
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use tollgate_core::base::ids::Incarnation;
-use tollgate_core::ledger::records::{CLUSTER_VERSION, Record, RecordKey};
-use tollgate_node::batch::Batch;
+use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_node::machine::SharedLedger;
-use tollgate_node::raft::types::Vote;
+use tollgate_node::raft_types::Vote;
+use tollgate_node::raft_types::batch::Batch;
 use tollgate_node::storage::{REBUILD, Store, StoreConfig, StoreError};
 use tollgate_wire::codec;
 
@@ -127,7 +128,7 @@ async fn state_of_a_later_cluster_version_asks_for_the_newer_build() {
     let entries = || {
         let bytes = Batch::default().pack().unwrap();
         let payload = openraft::EntryPayload::Normal(bytes.into());
-        vec![tollgate_node::raft::types::Entry {
+        vec![tollgate_node::raft_types::RaftEntry {
             log_id: log_id(1, 0),
             payload,
         }]

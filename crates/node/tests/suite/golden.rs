@@ -13,20 +13,23 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 use tollgate_core::base::hex;
-use tollgate_node::batch::Batch;
-use tollgate_node::raft::types::{Entry, Membership, Vote};
+use tollgate_node::raft_types::batch::Batch;
+use tollgate_node::raft_types::{Membership, RaftEntry, Vote};
 use tollgate_node::storage::{Store, StoreConfig};
 
 /// One entry of each kind, and enough others for an audit entry.
-fn entries() -> Vec<Entry> {
+fn entries() -> Vec<RaftEntry> {
     let node = |id: u64| (id, BasicNode::new(format!("node-{id}:7100")));
     let nodes: BTreeMap<_, _> = [1, 2, 300].map(node).into();
     let membership = Membership::new(vec![BTreeSet::from([1, 2])], nodes).unwrap();
     let of_raft = [EntryPayload::Membership(membership), EntryPayload::Blank];
-    let of_raft = of_raft.into_iter().zip(0..).map(|(payload, index)| Entry {
-        log_id: log_id(1, index),
-        payload,
-    });
+    let of_raft = of_raft
+        .into_iter()
+        .zip(0..)
+        .map(|(payload, index)| RaftEntry {
+            log_id: log_id(1, index),
+            payload,
+        });
     of_raft
         .chain((2..7).map(|index| entry(index, "key", b"value")))
         .collect()

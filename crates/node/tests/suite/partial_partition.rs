@@ -2,17 +2,17 @@
 
 use crate::nodes::{Cluster, until};
 use crate::toy;
-use tollgate_node::raft::Settings;
+use tollgate_node::raft::RaftSettings;
 
 /// The follower that still hears the leader is needed for a majority, and it votes for nobody else
 /// while the heartbeats continue. Without `quorum_loss_probe_interval`, there is never an election.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn three_of_five_elect_a_leader_while_the_old_one_still_reaches_one_of_them() {
     // The timeouts are long, so that a busy machine does not cause the election by itself.
-    let settings = Settings {
+    let settings = RaftSettings {
         election_min_ms: 1000,
         election_max_ms: 1500,
-        ..Settings::default()
+        ..RaftSettings::default()
     };
     let mut cluster = Cluster::start(5, settings).await;
     let first = cluster.leader_among(&[1, 2, 3, 4, 5]).await;

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, RwLock, Weak};
 
 use crate::toy::{self, Toy, append, apply, entry, entry_of, log_id};
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
-use tollgate_node::raft::types::Vote;
+use tollgate_node::raft_types::Vote;
 use tollgate_node::storage::{
-    Change, Machine, RECORD_BYTES_MAX, Records, RestoreError, Store, StoreConfig, StoreError,
-    of_one_kind,
+    Machine, MachineRestoreError, RECORD_BYTES_MAX, RecordChange, Store, StoreConfig, StoreError,
+    StoredRecords, of_one_kind,
 };
 
 fn refusal(dir: &Path, node: u64) -> String {
@@ -32,7 +32,7 @@ fn expected(end: u64) -> Toy {
     toy
 }
 
-fn numbered(range: std::ops::Range<u64>) -> Vec<tollgate_node::raft::types::Entry> {
+fn numbered(range: std::ops::Range<u64>) -> Vec<tollgate_node::raft_types::RaftEntry> {
     range
         .map(|i| entry(i, &format!("k{}", i % 7), format!("v{i}").as_bytes()))
         .collect()
@@ -268,7 +268,7 @@ impl Machine for Read {
         self.toy.digest()
     }
 
-    fn take_dirty(&mut self) -> Vec<Change> {
+    fn take_dirty(&mut self) -> Vec<RecordChange> {
         self.toy.take_dirty()
     }
 
@@ -276,7 +276,11 @@ impl Machine for Read {
         self.toy.take_audit()
     }
 
-    fn restore(&mut self, records: Records<'_>, digest: u128) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        records: StoredRecords<'_>,
+        digest: u128,
+    ) -> Result<(), MachineRestoreError> {
         let shared = self.shared.upgrade().unwrap();
         let count = shared.try_read().ok().map(|read| read.toy.count());
         self.found.lock().unwrap().push(count);

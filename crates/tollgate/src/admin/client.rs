@@ -7,7 +7,7 @@
 //! A read is retried while a node reports that it is temporarily unavailable. A change is sent to
 //! each address only once. The caller decides whether to retry it with the same key.
 
-use super::identity::Identity;
+use super::identity::ClientIdentity;
 use crate::cli::args::{self, Admin};
 use crate::cli::host::HostPort;
 use crate::cli::output::{Exit, Failure};
@@ -73,7 +73,7 @@ impl Default for Patience {
 #[derive(Debug, Clone)]
 pub struct AdminClient {
     addrs: Vec<SocketAddr>,
-    identity: Identity,
+    identity: ClientIdentity,
     patience: Patience,
 }
 
@@ -98,7 +98,7 @@ enum Tried {
 }
 
 /// A request, which is sent unchanged to each address.
-struct Asked<'a> {
+struct AdminRequest<'a> {
     method: Method,
     path: &'a str,
     headers: Vec<(&'static str, &'a str)>,
@@ -137,7 +137,7 @@ impl AdminClient {
     pub fn new(args: &Admin) -> Result<Self, Failure> {
         Ok(Self {
             addrs: args.addr.clone(),
-            identity: Identity::certificate(&args.tls_dir, Role::Admin, &args.admin)?,
+            identity: ClientIdentity::certificate(&args.tls_dir, Role::Admin, &args.admin)?,
             patience: Patience::default(),
         })
     }
@@ -148,7 +148,7 @@ impl AdminClient {
     /// Fails if the string is no token, or `tls_dir` has no CA certificate.
     pub fn with_token(&self, tls_dir: &Path, token: &str) -> Result<Self, Failure> {
         Ok(Self {
-            identity: Identity::token(tls_dir, token, "the string")?,
+            identity: ClientIdentity::token(tls_dir, token, "the string")?,
             ..self.clone()
         })
     }
@@ -157,7 +157,7 @@ impl AdminClient {
     ///
     /// # Errors
     /// Fails if an option is missing, a name cannot be resolved or a file cannot be loaded.
-    pub async fn from_args(args: &args::Reach) -> Result<Self, Failure> {
+    pub async fn from_args(args: &args::ConnectionArgs) -> Result<Self, Failure> {
         let args = args.or_dev();
         let (true, Some(tls_dir)) = (!args.addr.is_empty(), &args.tls_dir) else {
             return Err(Failure::usage(
@@ -172,7 +172,7 @@ impl AdminClient {
         }
         Ok(Self {
             addrs: addr,
-            identity: Identity::from_args(&args, tls_dir)?,
+            identity: ClientIdentity::from_args(&args, tls_dir)?,
             patience: Patience::default(),
         })
     }
@@ -243,8 +243,8 @@ impl AdminClient {
         Ok(body)
     }
 
-    fn reading<'a>(&self, path: &'a str) -> Asked<'a> {
-        Asked {
+    fn reading<'a>(&self, path: &'a str) -> AdminRequest<'a> {
+        AdminRequest {
             method: Method::GET,
             path,
             headers: Vec::new(),
@@ -264,7 +264,7 @@ impl AdminClient {
         headers: &Headers<'_>,
         body: &Value,
     ) -> Result<T, Failure> {
-        let asked = Asked {
+        let asked = AdminRequest {
             method: Method::POST,
             path,
             headers: [headers, &[JSON]].concat(),
@@ -306,7 +306,7 @@ impl AdminClient {
             headers.push((IDEMPOTENCY_KEY, &drawn));
         }
         headers.push(JSON);
-        let asked = Asked {
+        let asked = AdminRequest {
             method,
             path,
             headers,
@@ -328,7 +328,7 @@ impl AdminClient {
         headers: &Headers<'_>,
         body: Bytes,
     ) -> Result<T, Failure> {
-        let asked = Asked {
+        let asked = AdminRequest {
             method: Method::POST,
             path,
             headers: [headers, &[JSON]].concat(),
@@ -340,12 +340,15 @@ impl AdminClient {
         decode(path, self.ask_around(&asked, until).await?)
     }
 
-    async fn ask<T: DeserializeOwned>(&self, asked: &Asked<'_>) -> Result<T, Failure> {
+    async fn ask<T: DeserializeOwned>(&self, asked: &AdminRequest<'_>) -> Result<T, Failure> {
         decode(asked.path, self.ask_for_bytes(asked).await?)
     }
 
     /// Returns the address that answered, and the body of its response.
-    async fn ask_for_bytes(&self, asked: &Asked<'_>) -> Result<(SocketAddr, Bytes), Failure> {
+    async fn ask_for_bytes(
+        &self,
+        asked: &AdminRequest<'_>,
+    ) -> Result<(SocketAddr, Bytes), Failure> {
         let begun = Instant::now();
         loop {
             let answered = self.ask_around(asked, begun + self.patience.total).await;
@@ -361,7 +364,7 @@ impl AdminClient {
     /// Tries each address until one responds.
     async fn ask_around(
         &self,
-        asked: &Asked<'_>,
+        asked: &AdminRequest<'_>,
         until: Instant,
     ) -> Result<(SocketAddr, Bytes), Failure> {
         let (mut tried, mut perhaps_done, mut trouble_is_trust) = (Vec::new(), false, true);
@@ -415,7 +418,7 @@ impl AdminClient {
         })
     }
 
-    async fn try_at(&self, addr: SocketAddr, asked: &Asked<'_>, left: Duration) -> Tried {
+    async fn try_at(&self, addr: SocketAddr, asked: &AdminRequest<'_>, left: Duration) -> Tried {
         let patience = self.patience;
         let stream = match timeout(patience.connect.min(left), TcpStream::connect(addr)).await {
             Ok(Ok(stream)) => stream,
@@ -495,13 +498,13 @@ fn is_of_tls(e: &(dyn Error + 'static)) -> bool {
     false
 }
 
-type Stream = TokioIo<tokio_rustls::client::TlsStream<TcpStream>>;
+type AdminStream = TokioIo<tokio_rustls::client::TlsStream<TcpStream>>;
 
 async fn exchange(
     addr: SocketAddr,
-    stream: Stream,
-    identity: &Identity,
-    asked: &Asked<'_>,
+    stream: AdminStream,
+    identity: &ClientIdentity,
+    asked: &AdminRequest<'_>,
 ) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
     // The sender also receives any error of the connection.

@@ -14,10 +14,9 @@ use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::{
     KeyEntry, LicenseEntry, LimitEntry, PlanEntry, calendar_fields,
 };
-use tollgate_core::catalog::model::FormerPlan;
-use tollgate_core::catalog::{Limit, SwitchedWindow};
 use tollgate_core::model::account::WindowId;
 use tollgate_core::model::calendar::{Changed, StatedCalendar};
+use tollgate_core::model::catalog::{FormerPlan, Limit, SwitchedWindow};
 use tollgate_core::model::terms::{KeyTerms, LicenseTerms, PlanTerms};
 
 /// The number of records that are shown. The rest are only counted, except with `--output json`.
@@ -42,13 +41,13 @@ pub fn first_lines(diff: &[Value], total: usize, unchanged: u64) -> String {
         let [before, after] = [&entry["before"], &entry["after"]]
             .map(|record| as_in_files(&with_terms_as_in_files(resource, record)));
         let is_removed = after.is_null();
-        let after = Record::of(&after);
+        let after = DiffRecord::of(&after);
         let lines = match &before {
             Value::Null => after.summary(&format!("+ {resource}")),
-            before if is_removed => Record::of(before).summary(&format!("- {resource}")),
+            before if is_removed => DiffRecord::of(before).summary(&format!("- {resource}")),
             before => [
                 vec![format!("~ {resource}")],
-                Record::of(before).changes(&after),
+                DiffRecord::of(before).changes(&after),
             ]
             .concat(),
         };
@@ -205,12 +204,12 @@ type Fields<'v> = BTreeMap<&'v str, &'v Value>;
 /// A record, split into its own fields and its named parts, such as the limits of a plan. Parts are
 /// compared by name, so their order does not matter.
 #[derive(Default)]
-struct Record<'v> {
+struct DiffRecord<'v> {
     fields: Fields<'v>,
     parts: BTreeMap<&'v str, Fields<'v>>,
 }
 
-impl<'v> Record<'v> {
+impl<'v> DiffRecord<'v> {
     fn of(record: &'v Value) -> Self {
         let fields = |fields: &'v Map<String, Value>| -> Fields<'v> {
             fields
@@ -300,8 +299,8 @@ fn shown(value: Option<&Value>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::catalog::{Allowance, OnUnavailable, Pace};
     use tollgate_core::model::account::{Name, Per};
+    use tollgate_core::model::catalog::{Allowance, OnUnavailable, Pace};
     use tollgate_core::model::rate::Rate;
 
     #[test]

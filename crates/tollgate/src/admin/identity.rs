@@ -1,6 +1,6 @@
 //! How the admin client proves who it is: with a client certificate or with a token.
 
-use crate::cli::args::Reach;
+use crate::cli::args::ConnectionArgs;
 use crate::cli::output::Failure;
 use hyper::header::HeaderValue;
 use std::fs::File;
@@ -24,16 +24,16 @@ const ALPN: &[&str] = &["http/1.1"];
 
 /// What a client needs to connect to the nodes of one cluster.
 #[derive(Debug, Clone)]
-pub(super) struct Identity {
+pub(super) struct ClientIdentity {
     pub(super) cluster: String,
     pub(super) tls: Arc<ClientConfig>,
     /// The `Authorization` header. It is marked as sensitive, so `Debug` does not show it.
     pub(super) authorization: Option<HeaderValue>,
 }
 
-impl Identity {
+impl ClientIdentity {
     /// Uses the token of `--token-file` or the environment, and otherwise the certificate.
-    pub(super) fn from_args(args: &Reach, tls_dir: &Path) -> Result<Self, Failure> {
+    pub(super) fn from_args(args: &ConnectionArgs, tls_dir: &Path) -> Result<Self, Failure> {
         if let Some(file) = &args.token_file {
             let (source, mut token) = (file.display().to_string(), String::new());
             File::open(file)

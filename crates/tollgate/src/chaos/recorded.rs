@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::ledger::{Account, UsageTotal};
 use tollgate_api::statements::Statement;
-use tollgate_core::protocol::audit::{Action, AuditEntry, Head, verify_from};
+use tollgate_core::protocol::audit::{Action, AuditEntry, AuditHead, verify_from};
 
 const PAGE: usize = 1000;
 
@@ -80,7 +80,7 @@ pub(super) async fn books(
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum AuditLog {
     /// The chain continues the anchor. This is its head at the last of the run's revocations.
-    Intact(Head),
+    Intact(AuditHead),
     /// The chain is broken or lacks a revocation, as the message says.
     Broken(String),
     /// The node could not be read, for this reason.
@@ -94,7 +94,7 @@ async fn audit_page(node: &AdminClient, after: u64) -> Result<Vec<AuditEntry>, F
 }
 
 /// Reads the head of the audit log, which the log must continue at the end of the run.
-pub(super) async fn audit_anchor(admin: &AdminClient) -> Result<Head, Failure> {
+pub(super) async fn audit_anchor(admin: &AdminClient) -> Result<AuditHead, Failure> {
     let first: Value = admin.get("/admin/v1/audit?limit=1").await?;
     let newest = first["newest"].as_u64().unwrap_or(0);
     let entries = audit_page(admin, newest.saturating_sub(1)).await?;
@@ -106,7 +106,7 @@ pub(super) async fn audit_anchor(admin: &AdminClient) -> Result<Head, Failure> {
 /// `revoked_keys`. A node that lags behind has until `deadline` to catch up.
 pub(super) async fn audit_log(
     node: &AdminClient,
-    anchor: Head,
+    anchor: AuditHead,
     revoked_keys: &[&str],
     deadline: Instant,
 ) -> AuditLog {

@@ -24,7 +24,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_api::catalog::Route;
 use tollgate_api::cluster::NodeStatus;
-use tollgate_core::protocol::audit::Head;
+use tollgate_core::protocol::audit::AuditHead;
 
 const STATUS: &str = "/admin/v1/status";
 
@@ -37,7 +37,7 @@ pub(crate) struct Target {
     nodes: Vec<(HostPort, AdminClient)>,
     edges: Vec<Edge>,
     route: Option<Route>,
-    audit_anchor: Head,
+    audit_anchor: AuditHead,
 }
 
 impl Target {
@@ -441,7 +441,7 @@ impl Run<'_> {
     async fn read_cluster(
         &self,
         observed: &Observed,
-        anchor: Head,
+        anchor: AuditHead,
     ) -> (Vec<Books>, Vec<(HostPort, AuditLog)>) {
         let (admin, customers) = (&self.admin, &self.catalog.customers);
         let most = observed

@@ -11,14 +11,14 @@ use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use tollgate_core::base::hex;
-use tollgate_core::protocol::audit::{AuditEntry, Head, verify_from};
+use tollgate_core::protocol::audit::{AuditEntry, AuditHead, verify_from};
 
 /// The longest line that is read, in bytes. The strings of an entry are bounded, so real entries
 /// are far shorter.
 const LINE_BYTES_MAX: u64 = 256 * 1024;
 
 /// The head before the first entry.
-pub const FIRST: Head = (0, [0; 32]);
+pub const FIRST: AuditHead = (0, [0; 32]);
 
 /// The number and hash of an entry, saved earlier as `NUMBER:HASH`. It proves that the log was not
 /// replaced or truncated up to that entry.
@@ -47,7 +47,7 @@ impl FromStr for Anchor {
 
 /// Formats a head as an anchor, `NUMBER:HASH`.
 #[must_use]
-pub fn anchor_of((seq, hash): Head) -> String {
+pub fn anchor_of((seq, hash): AuditHead) -> String {
     format!("{seq}:{}", hex::encode(&hash))
 }
 
@@ -56,7 +56,11 @@ pub fn anchor_of((seq, hash): Head) -> String {
 ///
 /// # Errors
 /// Returns a message that names the invalid entry.
-pub fn follow(head: Head, entries: &[AuditEntry], anchor: Option<&Anchor>) -> Result<Head, String> {
+pub fn follow(
+    head: AuditHead,
+    entries: &[AuditEntry],
+    anchor: Option<&Anchor>,
+) -> Result<AuditHead, String> {
     let new = verify_from(head, entries).map_err(|e| e.to_string())?;
     let anchored = anchor.and_then(|a| Some((a, entries.iter().find(|entry| entry.seq == a.seq)?)));
     match anchored {
@@ -77,7 +81,7 @@ pub fn follow(head: Head, entries: &[AuditEntry], anchor: Option<&Anchor>) -> Re
 /// Returns a message that names the entry that differs and the other log.
 pub fn agree<'h>(
     entries: &[AuditEntry],
-    others: impl Iterator<Item = (&'h str, Head)>,
+    others: impl Iterator<Item = (&'h str, AuditHead)>,
 ) -> Result<(), String> {
     for (other, (seq, hash)) in others {
         if let Some(entry) = entries.iter().find(|entry| entry.seq == seq)
@@ -98,7 +102,7 @@ pub fn agree<'h>(
 ///
 /// # Errors
 /// Returns a message with the numbers of the last entry and the anchor.
-pub fn reaches(head: Head, anchor: Option<&Anchor>) -> Result<Head, String> {
+pub fn reaches(head: AuditHead, anchor: Option<&Anchor>) -> Result<AuditHead, String> {
     match anchor {
         Some(anchor) if anchor.seq > head.0 => Err(format!(
             "the log ends at entry {}, but the anchor is entry {}, so its end is missing. \
@@ -114,7 +118,7 @@ pub struct AuditFile {
     path: PathBuf,
     part: PathBuf,
     out: BufWriter<File>,
-    head: Head,
+    head: AuditHead,
 }
 
 impl AuditFile {
@@ -138,7 +142,7 @@ impl AuditFile {
 
     /// The last entry written.
     #[must_use]
-    pub fn head(&self) -> Head {
+    pub fn head(&self) -> AuditHead {
         self.head
     }
 
@@ -159,7 +163,7 @@ impl AuditFile {
     ///
     /// # Errors
     /// Fails if the file cannot be written or renamed.
-    pub fn finish(mut self) -> Result<Head, Failure> {
+    pub fn finish(mut self) -> Result<AuditHead, Failure> {
         let flushed = self.out.flush();
         let synced = flushed.and_then(|()| self.out.get_ref().sync_all());
         let named = synced.and_then(|()| fs::rename(&self.part, &self.path));
@@ -176,7 +180,7 @@ impl AuditFile {
 ///
 /// # Errors
 /// Fails with the file name and the first invalid line.
-pub fn verify(path: &Path, anchor: Option<&Anchor>) -> Result<Head, Failure> {
+pub fn verify(path: &Path, anchor: Option<&Anchor>) -> Result<AuditHead, Failure> {
     verify_signed(path, anchor, &[])
 }
 
@@ -187,8 +191,8 @@ pub fn verify(path: &Path, anchor: Option<&Anchor>) -> Result<Head, Failure> {
 pub fn verify_signed(
     path: &Path,
     anchor: Option<&Anchor>,
-    signed: &[Head],
-) -> Result<Head, Failure> {
+    signed: &[AuditHead],
+) -> Result<AuditHead, Failure> {
     verify_file(path, anchor, signed, &mut drop)
 }
 
@@ -203,9 +207,9 @@ pub fn read(path: &Path, each: &mut dyn FnMut(AuditEntry)) -> Result<(), Failure
 fn verify_file(
     path: &Path,
     anchor: Option<&Anchor>,
-    signed: &[Head],
+    signed: &[AuditHead],
     each: &mut dyn FnMut(AuditEntry),
-) -> Result<Head, Failure> {
+) -> Result<AuditHead, Failure> {
     let name = path.display();
     let file = File::open(path).map_err(|e| Failure::usage(format!("{name}: {e}")))?;
     verify_lines(BufReader::new(file), anchor, signed, each)
@@ -215,10 +219,10 @@ fn verify_file(
 fn verify_lines(
     mut lines: impl BufRead,
     anchor: Option<&Anchor>,
-    signed: &[Head],
+    signed: &[AuditHead],
     each: &mut dyn FnMut(AuditEntry),
-) -> Result<Head, String> {
-    let mut unmatched: BTreeSet<Head> = signed.iter().copied().collect();
+) -> Result<AuditHead, String> {
+    let mut unmatched: BTreeSet<AuditHead> = signed.iter().copied().collect();
     unmatched.remove(&FIRST);
     let mut head = FIRST;
     let mut line = Vec::new();

@@ -2,7 +2,7 @@
 
 use super::log_filter;
 use super::output::{self, Failure};
-use super::terminal::{Stream, one_line};
+use super::terminal::{TerminalStream, one_line};
 use clap::ColorChoice;
 use std::{fmt, io};
 use tracing_subscriber::field::RecordFields;
@@ -37,7 +37,7 @@ impl Log {
         let builder = tracing_subscriber::fmt();
         if format == "json" {
             let filter = format!("{ALWAYS}=warn,{QUIET},{filter}");
-            let builder = builder.json().with_writer(|| Stream::Err);
+            let builder = builder.json().with_writer(|| TerminalStream::Err);
             builder.with_env_filter(filter).init();
             for warning in warnings {
                 tracing::warn!(target: ALWAYS, "{FILTER_VARIABLE}: {warning}");
@@ -59,7 +59,7 @@ impl Log {
             .with_env_filter(format!("{QUIET},{filter}"))
             .with_ansi(output::is_coloured(
                 color,
-                Stream::Err.is_terminal(),
+                TerminalStream::Err.is_terminal(),
                 std::env::var_os("NO_COLOR").as_deref(),
             ))
             .init();
@@ -94,7 +94,7 @@ struct ColoredLines;
 
 impl io::Write for ColoredLines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Stream::Err.write_unescaped(&String::from_utf8_lossy(bytes))?;
+        TerminalStream::Err.write_unescaped(&String::from_utf8_lossy(bytes))?;
         Ok(bytes.len())
     }
 

@@ -3,7 +3,7 @@
 //! All commands print through this module. Results go to standard output and errors to standard
 //! error. With `--output json`, standard output contains exactly one JSON value.
 
-use super::terminal::{Stream, one_line};
+use super::terminal::{TerminalStream, one_line};
 use comfy_table::{ContentArrangement, Table, presets};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
@@ -15,7 +15,7 @@ use tollgate_api::access::PendingChange;
 
 /// How results are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Format {
+pub enum OutputFormat {
     /// Tables and plain text.
     Table,
     /// One JSON value.
@@ -45,7 +45,7 @@ pub enum Exit {
     /// A running node could not write to its storage: [`tollgate_node::storage::EXIT_STORAGE`]. A
     /// failed sync exits with 74 and a bug with 70, before anything else is printed.
     Storage = 75,
-    /// The node was removed from its cluster: [`tollgate_node::fatal::EXIT_REMOVED`].
+    /// The node was removed from its cluster: [`tollgate_node::base::fatal::EXIT_REMOVED`].
     Removed = 76,
 }
 
@@ -138,8 +138,8 @@ impl Failure {
 }
 
 /// Prints a line of text, unless the format is JSON.
-pub fn say(format: Format, line: impl AsRef<str>) {
-    if format == Format::Table {
+pub fn say(format: OutputFormat, line: impl AsRef<str>) {
+    if format == OutputFormat::Table {
         print(line.as_ref());
     }
 }
@@ -147,10 +147,10 @@ pub fn say(format: Format, line: impl AsRef<str>) {
 /// Writes a line to standard output.
 fn print(line: &str) {
     // If standard output cannot be written, there is no useful way to report it.
-    let _ = end_quietly(write_line(Stream::Out, line));
+    let _ = end_quietly(write_line(TerminalStream::Out, line));
 }
 
-fn write_line(stream: Stream, line: &str) -> io::Result<()> {
+fn write_line(stream: TerminalStream, line: &str) -> io::Result<()> {
     // The buffer joins a line with its end, so that other threads cannot print in between.
     let mut out = BufWriter::new(stream);
     writeln!(out, "{line}").and_then(|()| out.flush())
@@ -172,7 +172,7 @@ pub fn complain(failure: &Failure) {
 }
 
 /// Prints a change that waits for approval. Its secret, if it has one, goes to standard output.
-pub fn show_pending(format: Format, pending: &PendingChange, failure: &Failure) {
+pub fn show_pending(format: OutputFormat, pending: &PendingChange, failure: &Failure) {
     complain(failure);
     if pending.credential.is_some() {
         warn("save the secret now. It is shown only once, and works when the change is approved");
@@ -192,7 +192,7 @@ pub fn warn(line: impl AsRef<str>) {
 /// Prints a line of progress to standard error. Unlike the other functions here, it cannot end the
 /// process if nobody reads the output, so it is safe to call while a cleanup is outstanding.
 pub fn note(line: impl AsRef<str>) {
-    let _ = write_line(Stream::Err, line.as_ref());
+    let _ = write_line(TerminalStream::Err, line.as_ref());
 }
 
 /// Prints text or lines of JSON, whatever the format.
@@ -202,9 +202,9 @@ pub fn verbatim(text: &str) {
 
 /// Prints whole rows of CSV. That format has no escapes, so a file or a pipe gets the exact data.
 pub(crate) fn csv_rows(rows: &str) {
-    match Stream::Out.is_terminal() {
+    match TerminalStream::Out.is_terminal() {
         true => verbatim(rows),
-        false => drop(end_quietly(Stream::Out.write_unescaped(rows))),
+        false => drop(end_quietly(TerminalStream::Out.write_unescaped(rows))),
     }
 }
 
@@ -213,14 +213,14 @@ pub(crate) fn csv_rows(rows: &str) {
 /// # Errors
 /// Fails if the value cannot be written as JSON.
 pub fn show<T: Serialize>(
-    format: Format,
+    format: OutputFormat,
     value: &T,
     to_text: impl FnOnce(&T) -> String,
 ) -> Result<(), Failure> {
     match format {
-        Format::Json => {
+        OutputFormat::Json => {
             // Stream the JSON, because the value may be too large to hold in memory twice.
-            let mut out = BufWriter::new(Stream::Out);
+            let mut out = BufWriter::new(TerminalStream::Out);
             let written = serde_json::to_writer_pretty(&mut out, value).map_err(io::Error::from);
             end_quietly(
                 written
@@ -229,7 +229,7 @@ pub fn show<T: Serialize>(
             )
             .map_err(Failure::failed)?;
         }
-        Format::Table => {
+        OutputFormat::Table => {
             let text = to_text(value);
             if !text.is_empty() {
                 print(&text);
@@ -300,19 +300,19 @@ const PLAIN_PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 /// Shows the progress of a long task: a bar on a terminal, plain lines elsewhere, and nothing with
 /// `--output json`.
-pub struct Progress {
+pub struct TaskProgress {
     bar: Option<ProgressBar>,
     plain: Option<Mutex<(u64, Instant)>>,
     what: String,
     total: Option<u64>,
 }
 
-impl Progress {
+impl TaskProgress {
     /// Starts showing progress with the label `what`. `total` is the number of steps, if known.
     #[must_use]
-    pub fn new(format: Format, what: &str, total: Option<u64>) -> Self {
-        let terminal = Stream::Err.is_terminal();
-        let bar = (format == Format::Table && terminal).then(|| {
+    pub fn new(format: OutputFormat, what: &str, total: Option<u64>) -> Self {
+        let terminal = TerminalStream::Err.is_terminal();
+        let bar = (format == OutputFormat::Table && terminal).then(|| {
             let (bar, style) = match total {
                 Some(total) => (
                     ProgressBar::new(total),
@@ -327,7 +327,8 @@ impl Progress {
             bar.set_message(one_line(what).into_owned());
             bar
         });
-        let plain = (format == Format::Table && !terminal).then(|| Mutex::new((0, Instant::now())));
+        let plain =
+            (format == OutputFormat::Table && !terminal).then(|| Mutex::new((0, Instant::now())));
         Self {
             bar,
             plain,

@@ -2,7 +2,7 @@
 //!
 //! Names, features and error messages hold text that other people wrote. A control character in it
 //! could hide what follows, and a direction character could reverse it. Everything that the program
-//! prints therefore passes [`Stream`], which shows such characters as escapes like `\u001b`. JSON
+//! prints therefore passes [`TerminalStream`], which shows such characters as escapes like `\u001b`. JSON
 //! and TOML strings have the same escapes, so they still read back to the same data.
 //!
 //! A stream cannot tell the line breaks of a layout from those inside a value. Code that puts a
@@ -49,12 +49,12 @@ fn escaped(text: &str, is_layout: impl Fn(&str) -> bool) -> Cow<'_, str> {
 
 /// Standard output or standard error. Each write must consist of whole characters.
 #[derive(Clone, Copy)]
-pub(super) enum Stream {
+pub(super) enum TerminalStream {
     Out,
     Err,
 }
 
-impl Stream {
+impl TerminalStream {
     pub(super) fn is_terminal(self) -> bool {
         match self {
             Self::Out => io::stdout().is_terminal(),
@@ -71,7 +71,7 @@ impl Stream {
     }
 }
 
-impl Write for Stream {
+impl Write for TerminalStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let is_layout = |rest: &str| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n");
         self.write_unescaped(&escaped(&String::from_utf8_lossy(bytes), is_layout))?;

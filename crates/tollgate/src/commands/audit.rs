@@ -9,14 +9,14 @@ use crate::admin::client::AdminClient;
 use crate::cli::args::Audit;
 use crate::cli::audit_file::{self, Anchor, AuditFile, FIRST, agree, follow, reaches};
 use crate::cli::host::HostPort;
-use crate::cli::output::{Exit, Failure, Format, number, say, show, table};
+use crate::cli::output::{Exit, Failure, OutputFormat, number, say, show, table};
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt::Display;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::protocol::audit::{AuditEntry, Head};
+use tollgate_core::protocol::audit::{AuditEntry, AuditHead};
 
 /// The number of entries requested per page.
 const PAGE: usize = 1000;
@@ -27,24 +27,24 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// A log that passed verification.
 #[derive(Debug, Serialize)]
-struct Verified {
+struct VerifiedLog {
     node: String,
     entries: u64,
     head: String,
     #[serde(skip)]
-    ends: Head,
+    ends: AuditHead,
 }
 
 /// The verification results of all nodes.
 #[derive(Debug, Default)]
-struct Found {
-    verified: Vec<Verified>,
+struct NodeAudits {
+    verified: Vec<VerifiedLog>,
     /// The nodes whose logs could not be verified, each with the reason.
     failed: Vec<(String, Failure)>,
 }
 
-impl Verified {
-    fn new(log: &dyn Display, head: Head) -> Self {
+impl VerifiedLog {
+    fn new(log: &dyn Display, head: AuditHead) -> Self {
         Self {
             node: log.to_string(),
             entries: head.0,
@@ -58,7 +58,7 @@ impl Verified {
 ///
 /// # Errors
 /// Fails with the first invalid entry, or with the node that does not respond.
-pub async fn run(format: Format, command: &Audit) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &Audit) -> Result<(), Failure> {
     match command {
         Audit::List { limit, admin } => {
             let client = AdminClient::from_args(admin).await?;
@@ -84,7 +84,7 @@ pub async fn run(format: Format, command: &Audit) -> Result<(), Failure> {
             ..
         } => {
             let head = audit_file::verify(file, anchor.as_ref())?;
-            say_verified(format, &[Verified::new(&file.display(), head)], anchor)
+            say_verified(format, &[VerifiedLog::new(&file.display(), head)], anchor)
         }
         Audit::Verify {
             file: None,
@@ -102,7 +102,7 @@ pub async fn run(format: Format, command: &Audit) -> Result<(), Failure> {
     }
 }
 
-impl Found {
+impl NodeAudits {
     /// Fails with one message for each log that was not verified. For the exit code, an invalid log
     /// takes precedence over an unavailable node.
     fn judged(self) -> Result<(), Failure> {
@@ -128,7 +128,7 @@ impl Found {
 }
 
 /// Shows the newest entries of a node's log.
-async fn list(format: Format, client: &AdminClient, limit: u64) -> Result<(), Failure> {
+async fn list(format: OutputFormat, client: &AdminClient, limit: u64) -> Result<(), Failure> {
     let node = client.first_that_answers().await?;
     let first: Value = node.get("/admin/v1/audit?limit=1").await?;
     let newest = first["newest"].as_u64().unwrap_or(0);
@@ -166,8 +166,8 @@ fn changes(entries: &[AuditEntry]) -> String {
 }
 
 fn say_verified(
-    format: Format,
-    verified: &[Verified],
+    format: OutputFormat,
+    verified: &[VerifiedLog],
     anchor: &Option<Anchor>,
 ) -> Result<(), Failure> {
     show(format, &verified, |verified| {
@@ -189,7 +189,7 @@ fn say_verified(
 }
 
 /// Exports a node's log to a file and verifies it while copying.
-async fn export(format: Format, client: &AdminClient, path: &Path) -> Result<(), Failure> {
+async fn export(format: OutputFormat, client: &AdminClient, path: &Path) -> Result<(), Failure> {
     let node = client.first_that_answers().await?;
     let mut file = AuditFile::create(path)?;
     loop {
@@ -200,7 +200,7 @@ async fn export(format: Format, client: &AdminClient, path: &Path) -> Result<(),
         }
     }
     let head = file.finish()?;
-    let written = Verified::new(&path.display(), head);
+    let written = VerifiedLog::new(&path.display(), head);
     show(format, &written, |written| {
         format!(
             "Exported {} entries to {}. Save this anchor for `audit verify --anchor`:\n  {}",
@@ -212,8 +212,12 @@ async fn export(format: Format, client: &AdminClient, path: &Path) -> Result<(),
 }
 
 /// Verifies the log of every node, and that the logs agree with each other.
-async fn verify_all(client: &AdminClient, hosts: &[HostPort], anchor: Option<&Anchor>) -> Found {
-    let mut found = Found::default();
+async fn verify_all(
+    client: &AdminClient,
+    hosts: &[HostPort],
+    anchor: Option<&Anchor>,
+) -> NodeAudits {
+    let mut found = NodeAudits::default();
     for host in hosts {
         match verify_at(client, host, anchor, &found.verified).await {
             Ok(verified) => found.verified.push(verified),
@@ -227,10 +231,10 @@ async fn verify_at(
     client: &AdminClient,
     host: &HostPort,
     anchor: Option<&Anchor>,
-    others: &[Verified],
-) -> Result<Verified, Failure> {
+    others: &[VerifiedLog],
+) -> Result<VerifiedLog, Failure> {
     let head = verify(&client.at_host(host).await?, anchor, others).await?;
-    Ok(Verified::new(host, head))
+    Ok(VerifiedLog::new(host, head))
 }
 
 /// Verifies a node's log from its first entry, compares it with the logs verified earlier, and
@@ -238,8 +242,8 @@ async fn verify_at(
 async fn verify(
     client: &AdminClient,
     anchor: Option<&Anchor>,
-    others: &[Verified],
-) -> Result<Head, Failure> {
+    others: &[VerifiedLog],
+) -> Result<AuditHead, Failure> {
     // This node should have, or soon get, every entry that an earlier node had.
     let longest = others.iter().max_by_key(|other| other.entries);
     let until = Instant::now() + BEHIND_MAX;

@@ -3,7 +3,7 @@
 //! Existing files are kept. `--renew` reissues the named certificates under the same CA.
 
 use crate::cli::args::Certs;
-use crate::cli::output::{Failure, Format, show, table};
+use crate::cli::output::{Failure, OutputFormat, show, table};
 use serde::Serialize;
 use std::fs;
 use std::io::Write;
@@ -41,7 +41,7 @@ pub struct Made {
 ///
 /// # Errors
 /// Fails if a file cannot be read or written, or belongs to another cluster.
-pub fn run(format: Format, args: &Certs) -> Result<(), Failure> {
+pub fn run(format: OutputFormat, args: &Certs) -> Result<(), Failure> {
     let made = make(args)?;
     show(format, &made, |made| {
         let state = |made: bool| if made { "made" } else { "kept" }.to_owned();

@@ -1,13 +1,13 @@
 //! Sends a change to the admin API with an idempotency key and an optional base revision.
 
 use crate::admin::client::{AdminClient, IDEMPOTENCY_KEY, draw_key};
-use crate::cli::args::Change;
+use crate::cli::args::ChangeArgs;
 use crate::cli::output::{Exit, Failure, command_line};
 use hyper::Method;
 use serde_json::Value;
 
 /// Returns the value of the `If-Match` header if a base revision was given.
-pub(super) fn if_match(change: &Change) -> Option<String> {
+pub(super) fn if_match(change: &ChangeArgs) -> Option<String> {
     let base = change.base_revision;
     base.map(|revision| format!("\"{revision}\""))
 }
@@ -17,7 +17,7 @@ pub(super) fn if_match(change: &Change) -> Option<String> {
 pub(super) async fn post(
     client: &AdminClient,
     path: &str,
-    change: &Change,
+    change: &ChangeArgs,
     body: &Value,
 ) -> Result<Value, Failure> {
     send(client, Method::POST, path, change, body).await
@@ -28,7 +28,7 @@ pub(super) async fn send(
     client: &AdminClient,
     method: Method,
     path: &str,
-    change: &Change,
+    change: &ChangeArgs,
     body: &Value,
 ) -> Result<Value, Failure> {
     send_as(
@@ -47,7 +47,7 @@ pub(super) async fn post_as(
     command: Vec<String>,
     client: &AdminClient,
     path: &str,
-    change: &Change,
+    change: &ChangeArgs,
     body: &Value,
 ) -> Result<Value, Failure> {
     send_as(command, client, Method::POST, path, change, body).await
@@ -58,7 +58,7 @@ async fn send_as(
     client: &AdminClient,
     method: Method,
     path: &str,
-    change: &Change,
+    change: &ChangeArgs,
     body: &Value,
 ) -> Result<Value, Failure> {
     let revision = if_match(change);

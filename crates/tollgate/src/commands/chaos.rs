@@ -9,7 +9,7 @@ use crate::chaos::run::{self, Target};
 use crate::chaos::schedule::{self, Step};
 use crate::cli::args::Chaos;
 use crate::cli::host::HostPort;
-use crate::cli::output::{Exit, Failure, Format, command_line, note, number, show, table};
+use crate::cli::output::{Exit, Failure, OutputFormat, command_line, note, number, show, table};
 use crate::harness::local_cluster::folder;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use tokio::sync::watch;
 /// # Errors
 /// Fails with [`Exit::Violated`] if a guarantee was violated, and with another code if the test
 /// could not start or was inconclusive.
-pub async fn run(format: Format, args: &Chaos) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &Chaos) -> Result<(), Failure> {
     // Other commands fall back to a running `dev`, but faults need an explicit target.
     if args.admin.addr.is_empty() {
         return Err(Failure::usage(
@@ -143,7 +143,7 @@ fn replay(args: &Chaos, seed: u64) -> Vec<String> {
     command.into_iter().chain(options).collect()
 }
 
-fn show_schedule(format: Format, seed: u64, steps: &[Step<'_>]) -> Result<(), Failure> {
+fn show_schedule(format: OutputFormat, seed: u64, steps: &[Step<'_>]) -> Result<(), Failure> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let faults = steps.iter().map(|step| {
         json!({
@@ -172,7 +172,11 @@ fn show_schedule(format: Format, seed: u64, steps: &[Step<'_>]) -> Result<(), Fa
     })
 }
 
-fn show_verdict(format: Format, report: &Report, directory: Option<&Path>) -> Result<(), Failure> {
+fn show_verdict(
+    format: OutputFormat,
+    report: &Report,
+    directory: Option<&Path>,
+) -> Result<(), Failure> {
     let page = directory.map(|directory| directory.join("report.html").display().to_string());
     let summary = json!({
         "verdict": report.verdict(),

@@ -2,8 +2,8 @@
 
 use super::change::post;
 use crate::admin::client::AdminClient;
-use crate::cli::args::{Change, Cluster, Reach};
-use crate::cli::output::{Failure, Format, show};
+use crate::cli::args::{ChangeArgs, ClusterCommand, ConnectionArgs};
+use crate::cli::output::{Failure, OutputFormat, show};
 use serde_json::{Value, json};
 
 /// The admin route that raises the cluster version.
@@ -14,14 +14,18 @@ pub const UPGRADE_PATH: &str = "/admin/v1/cluster/upgrade";
 /// # Errors
 /// `init` fails if an option is wrong or a file cannot be written. `upgrade` fails with the names
 /// of the members that are too old or cannot be reached.
-pub async fn run(format: Format, command: &Cluster) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &ClusterCommand) -> Result<(), Failure> {
     match command {
-        Cluster::Init(args) => super::deploy::init::run(format, args),
-        Cluster::Upgrade { change, admin } => upgrade(format, change, admin).await,
+        ClusterCommand::Init(args) => super::deploy::init::run(format, args),
+        ClusterCommand::Upgrade { change, admin } => upgrade(format, change, admin).await,
     }
 }
 
-async fn upgrade(format: Format, change: &Change, admin: &Reach) -> Result<(), Failure> {
+async fn upgrade(
+    format: OutputFormat,
+    change: &ChangeArgs,
+    admin: &ConnectionArgs,
+) -> Result<(), Failure> {
     let client = AdminClient::from_args(admin).await?;
     let body = json!({ "reason": change.reason });
     let done = post(&client, UPGRADE_PATH, change, &body).await?;

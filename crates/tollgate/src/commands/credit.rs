@@ -3,8 +3,8 @@
 use super::change::post;
 use crate::admin::client::AdminClient;
 use crate::admin::responses;
-use crate::cli::args::Credit;
-use crate::cli::output::{Failure, Format, number, say, show, table};
+use crate::cli::args::CreditCommand;
+use crate::cli::output::{Failure, OutputFormat, number, say, show, table};
 use serde_json::{Value, json};
 use tollgate_core::base::time::LedgerTime;
 
@@ -17,9 +17,9 @@ const PAGE: usize = 1000;
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, command: &Credit) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &CreditCommand) -> Result<(), Failure> {
     match command {
-        Credit::Add {
+        CreditCommand::Add {
             license,
             meter,
             units,
@@ -42,7 +42,7 @@ pub async fn run(format: Format, command: &Credit) -> Result<(), Failure> {
                 )
             })
         }
-        Credit::List {
+        CreditCommand::List {
             customer,
             license,
             admin,

@@ -4,10 +4,10 @@ use super::change;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::{encode, pages};
 use crate::cli::args::{
-    Change, Destination, DestinationChange, Reach, Selection, Sink, SinkSettings, Webhook,
-    WebhookSettings,
+    ChangeArgs, ConnectionArgs, DestinationChangeArgs, DestinationCommand, SelectionArgs,
+    SinkCommand, SinkSettings, WebhookCommand, WebhookSettings,
 };
-use crate::cli::output::{Failure, Format, number, say, show, table, warn};
+use crate::cli::output::{Failure, OutputFormat, number, say, show, table, warn};
 use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -29,13 +29,13 @@ const SECRET_BYTES_MAX: u64 = 64 * 1024;
 ///
 /// # Errors
 /// Fails with the node's error message, or if the secret cannot be read.
-pub async fn sink(format: Format, command: &Sink) -> Result<(), Failure> {
-    let run = Run {
+pub async fn sink(format: OutputFormat, command: &SinkCommand) -> Result<(), Failure> {
+    let run = DeliveryRun {
         format,
         kind: "sink",
     };
     match command {
-        Sink::Create {
+        SinkCommand::Create {
             url,
             format,
             from,
@@ -49,7 +49,7 @@ pub async fn sink(format: Format, command: &Sink) -> Result<(), Failure> {
                 .await
                 .map(drop)
         }
-        Sink::Update {
+        SinkCommand::Update {
             url,
             all_meters,
             settings,
@@ -60,7 +60,7 @@ pub async fn sink(format: Format, command: &Sink) -> Result<(), Failure> {
             let updated = run.update(&settings.id, args, json!(fields), "updated");
             updated.await.map(drop)
         }
-        Sink::Common(command) => run.common(command).await,
+        SinkCommand::Common(command) => run.common(command).await,
     }
 }
 
@@ -81,13 +81,13 @@ fn sink_fields(args: &SinkSettings, url: Option<&String>) -> Result<UpdateSink, 
 ///
 /// # Errors
 /// Fails with the node's error message, or if the secret cannot be read.
-pub async fn webhook(format: Format, command: &Webhook) -> Result<(), Failure> {
-    let run = Run {
+pub async fn webhook(format: OutputFormat, command: &WebhookCommand) -> Result<(), Failure> {
+    let run = DeliveryRun {
         format,
         kind: "webhook",
     };
     let (done, expects_secret) = match command {
-        Webhook::Create {
+        WebhookCommand::Create {
             url,
             paused,
             settings,
@@ -97,7 +97,7 @@ pub async fn webhook(format: Format, command: &Webhook) -> Result<(), Failure> {
             let done = run.create(&settings.id, args, *paused, body).await?;
             (done, settings.secret_file.is_none())
         }
-        Webhook::Update {
+        WebhookCommand::Update {
             url,
             all_events,
             rotate_secret,
@@ -110,7 +110,7 @@ pub async fn webhook(format: Format, command: &Webhook) -> Result<(), Failure> {
             let updated = run.update(&settings.id, args, json!(fields), "updated");
             (updated.await?, *rotate_secret)
         }
-        Webhook::Common(command) => return run.common(command).await,
+        WebhookCommand::Common(command) => return run.common(command).await,
     };
     match done.secret {
         Some(DeliverySecret(secret)) => say(
@@ -155,12 +155,12 @@ fn decode<T: DeserializeOwned>(value: &Value) -> Result<T, Failure> {
 }
 
 /// A command about sinks or about webhooks.
-struct Run {
-    format: Format,
+struct DeliveryRun {
+    format: OutputFormat,
     kind: &'static str,
 }
 
-impl Run {
+impl DeliveryRun {
     fn collection(&self) -> String {
         format!("/admin/v1/{}s", self.kind)
     }
@@ -173,7 +173,7 @@ impl Run {
     async fn send(
         &self,
         (method, path): (Method, String),
-        (change, admin): (&Change, &Reach),
+        (change, admin): (&ChangeArgs, &ConnectionArgs),
         mut body: Value,
         describe: impl FnOnce(u32) -> String,
     ) -> Result<DestinationChanged, Failure> {
@@ -191,7 +191,7 @@ impl Run {
     async fn create(
         &self,
         id: &str,
-        args: (&Change, &Reach),
+        args: (&ChangeArgs, &ConnectionArgs),
         paused: bool,
         mut body: Value,
     ) -> Result<DestinationChanged, Failure> {
@@ -204,7 +204,7 @@ impl Run {
     async fn update(
         &self,
         id: &str,
-        args: (&Change, &Reach),
+        args: (&ChangeArgs, &ConnectionArgs),
         body: Value,
         verb: &str,
     ) -> Result<DestinationChanged, Failure> {
@@ -216,37 +216,44 @@ impl Run {
             .await
     }
 
-    async fn common(&self, command: &Destination) -> Result<(), Failure> {
+    async fn common(&self, command: &DestinationCommand) -> Result<(), Failure> {
         match command {
-            Destination::List { admin } => self.list(admin).await,
-            Destination::Get { id, admin } => {
+            DestinationCommand::List { admin } => self.list(admin).await,
+            DestinationCommand::Get { id, admin } => {
                 let client = AdminClient::from_args(admin).await?;
                 let found: Value = client.get(&self.path(id)).await?;
                 show(self.format, &found, details)
             }
-            Destination::Rejected { id, admin } => self.rejected(id, admin).await,
-            Destination::Pause(args) => self.set_paused(args, true).await,
-            Destination::Resume(args) => self.set_paused(args, false).await,
-            Destination::Delete(DestinationChange { id, change, admin }) => {
+            DestinationCommand::Rejected { id, admin } => self.rejected(id, admin).await,
+            DestinationCommand::Pause(args) => self.set_paused(args, true).await,
+            DestinationCommand::Resume(args) => self.set_paused(args, false).await,
+            DestinationCommand::Delete(DestinationChangeArgs { id, change, admin }) => {
                 let describe = |_| format!("The {} {id} was deleted.", self.kind);
                 let request = (Method::DELETE, self.path(id));
                 let deleted = self.send(request, (change, admin), json!({}), describe);
                 deleted.await.map(drop)
             }
-            Destination::Retry(args) => self.select(args, "retry", "will be sent again").await,
-            Destination::Discard(args) => self.select(args, "discard", "discarded").await,
+            DestinationCommand::Retry(args) => {
+                self.select(args, "retry", "will be sent again").await
+            }
+            DestinationCommand::Discard(args) => self.select(args, "discard", "discarded").await,
         }
     }
 
-    async fn set_paused(&self, args: &DestinationChange, paused: bool) -> Result<(), Failure> {
+    async fn set_paused(&self, args: &DestinationChangeArgs, paused: bool) -> Result<(), Failure> {
         let verb = if paused { "paused" } else { "resumed" };
         let body = json!({ "paused": paused });
         let updated = self.update(&args.id, (&args.change, &args.admin), body, verb);
         updated.await.map(drop)
     }
 
-    async fn select(&self, args: &Selection, action: &str, result: &str) -> Result<(), Failure> {
-        let DestinationChange { id, change, admin } = &args.destination;
+    async fn select(
+        &self,
+        args: &SelectionArgs,
+        action: &str,
+        result: &str,
+    ) -> Result<(), Failure> {
+        let DestinationChangeArgs { id, change, admin } = &args.destination;
         let body = SelectRejected {
             numbers: args.numbers.clone(),
             all: Some(args.all),
@@ -258,7 +265,7 @@ impl Run {
         sent.await.map(drop)
     }
 
-    async fn list(&self, admin: &Reach) -> Result<(), Failure> {
+    async fn list(&self, admin: &ConnectionArgs) -> Result<(), Failure> {
         let client = AdminClient::from_args(admin).await?;
         let plural = format!("{}s", self.kind);
         let found = pages(&client, &self.collection(), &plural, PAGE).await?;
@@ -293,7 +300,7 @@ impl Run {
         })
     }
 
-    async fn rejected(&self, id: &str, admin: &Reach) -> Result<(), Failure> {
+    async fn rejected(&self, id: &str, admin: &ConnectionArgs) -> Result<(), Failure> {
         let client = AdminClient::from_args(admin).await?;
         let path = format!("{}/rejected", self.path(id));
         let found = pages(&client, &path, "rejected", PAGE).await?;

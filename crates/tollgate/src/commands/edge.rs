@@ -3,7 +3,7 @@
 use crate::cli::args::Config;
 use crate::cli::input::read_at_most;
 use crate::cli::output::Failure;
-use crate::cli::settings::{EDGE_PREFIX, Environment, invalid, parse_toml};
+use crate::cli::settings::{EDGE_PREFIX, ProcessEnvironment, invalid, parse_toml};
 use serde::Deserialize;
 use std::path::Path;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl EdgeFile {
 /// usage is left unreported at the end.
 pub async fn run(args: &Config) -> Result<(), Failure> {
     let file = load(&args.config)?;
-    Environment::read(EDGE_PREFIX)
+    ProcessEnvironment::read(EDGE_PREFIX)
         .map_err(Failure::usage)?
         .log();
     let terminated = super::terminated()?;
@@ -145,7 +145,7 @@ pub(super) fn read_config(path: &Path) -> std::io::Result<String> {
 pub fn load(path: &Path) -> Result<EdgeFile, Failure> {
     let wrong = |e: &dyn std::fmt::Display| invalid(path, e);
     let text = read_config(path).map_err(|e| wrong(&e))?;
-    let environment = Environment::read(EDGE_PREFIX).map_err(Failure::usage)?;
+    let environment = ProcessEnvironment::read(EDGE_PREFIX).map_err(Failure::usage)?;
     let base = environment.base_directory(path).map_err(Failure::usage)?;
     let mut file: EdgeFile = environment.parse(&text).map_err(|e| wrong(&e))?;
     file.prepare(base).map_err(|e| wrong(&e))?;

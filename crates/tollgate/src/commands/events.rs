@@ -4,7 +4,7 @@
 use crate::admin::client::AdminClient;
 use crate::admin::responses;
 use crate::cli::args::Events;
-use crate::cli::output::{Failure, Format, number, say, show, table, warn};
+use crate::cli::output::{Failure, OutputFormat, number, say, show, table, warn};
 use serde_json::Value;
 use tollgate_core::base::time::LedgerTime;
 
@@ -12,7 +12,7 @@ use tollgate_core::base::time::LedgerTime;
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, args: &Events) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &Events) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let mut after = args.after.unwrap_or(0).to_string();
     let mut events = Vec::new();

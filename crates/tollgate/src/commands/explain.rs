@@ -3,7 +3,7 @@
 use super::dev::discovery::Running;
 use crate::cli::args::Explain;
 use crate::cli::host::HostPort;
-use crate::cli::output::{Exit, Failure, Format, show};
+use crate::cli::output::{Exit, Failure, OutputFormat, show};
 use crate::cli::terminal::one_line;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
@@ -29,7 +29,7 @@ const DEADLINE: Duration = Duration::from_secs(70);
 ///
 /// # Errors
 /// Returns [`Failure`] if the file or an option is wrong, or no edge answers. A refusal is no error.
-pub async fn run(format: Format, args: &Explain) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &Explain) -> Result<(), Failure> {
     let credential = args.credential_file.as_deref().map(read_credential);
     let check = json!({
         "credential": credential.transpose()?.unwrap_or_default(),

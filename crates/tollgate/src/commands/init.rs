@@ -1,6 +1,6 @@
 //! `tollgate init`: writes a commented catalog to start from.
 
-use crate::cli::output::{Exit, Failure, Format, command_line, show};
+use crate::cli::output::{Exit, Failure, OutputFormat, command_line, show};
 use clap::Args;
 use serde_json::json;
 use std::fs::File;
@@ -25,7 +25,7 @@ pub struct Init {
 ///
 /// # Errors
 /// Returns [`Failure`] if the file exists already or cannot be written.
-pub fn run(format: Format, args: &Init) -> Result<(), Failure> {
+pub fn run(format: OutputFormat, args: &Init) -> Result<(), Failure> {
     let file = args.file.display().to_string();
     let written =
         File::create_new(&args.file).and_then(|mut out| out.write_all(TEMPLATE.as_bytes()));

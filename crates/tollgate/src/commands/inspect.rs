@@ -3,8 +3,8 @@
 use super::unknown_filter::warn_if_unknown;
 use crate::admin::client::AdminClient;
 use crate::admin::responses;
-use crate::cli::args::{Accounts, Status, Usage};
-use crate::cli::output::{Exit, Failure, Format, number, say, show, table, warn};
+use crate::cli::args::{AccountsArgs, StatusArgs, UsageArgs};
+use crate::cli::output::{Exit, Failure, OutputFormat, number, say, show, table, warn};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ const PAGE: usize = 1000;
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn usage(format: Format, args: &Usage) -> Result<(), Failure> {
+pub async fn usage(format: OutputFormat, args: &UsageArgs) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let filters = [
         ("customer", args.customer.as_deref()),
@@ -36,7 +36,7 @@ pub async fn usage(format: Format, args: &Usage) -> Result<(), Failure> {
         say(format, none);
     }
     show_usage(format, &rows)?;
-    if format == Format::Table && args.license.is_none() {
+    if format == OutputFormat::Table && args.license.is_none() {
         let accounts = account_rows(&client, args.customer.as_deref()).await?;
         let out = accounts.iter().filter(|row| row.out > 0).count();
         if out > 0 {
@@ -51,7 +51,7 @@ pub async fn usage(format: Format, args: &Usage) -> Result<(), Failure> {
     Ok(())
 }
 
-fn show_usage(format: Format, rows: &[Value]) -> Result<(), Failure> {
+fn show_usage(format: OutputFormat, rows: &[Value]) -> Result<(), Failure> {
     show(format, &rows, |rows| {
         if rows.is_empty() {
             return String::new();
@@ -124,7 +124,7 @@ async fn account_rows(
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn accounts(format: Format, args: &Accounts) -> Result<(), Failure> {
+pub async fn accounts(format: OutputFormat, args: &AccountsArgs) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let mut rows = account_rows(&client, args.customer.as_deref()).await?;
     if args.lost {
@@ -183,7 +183,7 @@ pub async fn accounts(format: Format, args: &Accounts) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Fails if no node responds, or if none of those that respond can reach a majority.
-pub async fn status(format: Format, args: &Status) -> Result<(), Failure> {
+pub async fn status(format: OutputFormat, args: &StatusArgs) -> Result<(), Failure> {
     if let Some(limit) = args.wait {
         let nodes = super::deploy::wait::until_in_service(&args.admin, limit).await?;
         return show(format, &nodes, |nodes| to_text(nodes));

@@ -1,5 +1,5 @@
 //! The commands, one module each. A command takes its parsed options and, if it prints results, a
-//! [`Format`](crate::cli::output::Format).
+//! [`Format`](crate::cli::output::OutputFormat).
 
 pub mod access;
 pub mod apply;

@@ -2,17 +2,17 @@
 
 use super::change::post;
 use crate::admin::client::AdminClient;
-use crate::cli::args::{Change, Node, Reach};
-use crate::cli::output::{Failure, Format, show};
+use crate::cli::args::{ChangeArgs, ConnectionArgs, NodeCommand};
+use crate::cli::output::{Failure, OutputFormat, show};
 use serde_json::{Value, json};
 
 /// Runs the command.
 ///
 /// # Errors
 /// Fails with the node's error message if the cluster rejects the change.
-pub async fn run(format: Format, command: &Node) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &NodeCommand) -> Result<(), Failure> {
     match command {
-        Node::Add {
+        NodeCommand::Add {
             node,
             change,
             admin,
@@ -22,15 +22,15 @@ pub async fn run(format: Format, command: &Node) -> Result<(), Failure> {
             let done = post(&client, "/admin/v1/nodes", change, &body).await?;
             show(format, &done, added)
         }
-        Node::Drain { id, change, admin } => {
+        NodeCommand::Drain { id, change, admin } => {
             let done = ask(*id, "drain", change, admin).await?;
             show(format, &done, drained)
         }
-        Node::Resume { id, change, admin } => {
+        NodeCommand::Resume { id, change, admin } => {
             let done = ask(*id, "resume", change, admin).await?;
             show(format, &done, resumed)
         }
-        Node::Remove { id, change, admin } => {
+        NodeCommand::Remove { id, change, admin } => {
             let done = ask(*id, "remove", change, admin).await?;
             show(format, &done, removed)
         }
@@ -38,7 +38,12 @@ pub async fn run(format: Format, command: &Node) -> Result<(), Failure> {
 }
 
 /// Sends the action `what` for an existing node.
-async fn ask(id: u64, what: &str, change: &Change, admin: &Reach) -> Result<Value, Failure> {
+async fn ask(
+    id: u64,
+    what: &str,
+    change: &ChangeArgs,
+    admin: &ConnectionArgs,
+) -> Result<Value, Failure> {
     let client = AdminClient::from_args(admin).await?;
     let body = json!({ "reason": change.reason });
     let path = format!("/admin/v1/nodes/{id}/{what}");

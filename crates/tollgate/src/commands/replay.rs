@@ -5,11 +5,11 @@ use super::log_input::{self, Unreadable};
 use crate::cli::args::{Replay, Speed};
 use crate::cli::host::HostPort;
 use crate::cli::output::{
-    Exit, Failure, Format, Progress, duration, number, say, show, table, warn,
+    Exit, Failure, OutputFormat, TaskProgress, duration, number, say, show, table, warn,
 };
 use crate::harness::load::{self, Check, Tally};
 use crate::logs::address::ProxyDetector;
-use crate::logs::parser::{AccessLog, NO_LOG, ReadError, Tally as LogTally};
+use crate::logs::parser::{AccessLog, LineCounts as LogTally, NO_LOG, ReadError};
 use crate::logs::subject_field::By;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 
 /// The result of a replay, as it is printed.
 #[derive(Debug, Serialize)]
-pub struct Summary {
+pub struct ReplaySummary {
     /// Requests read from the log.
     pub requests: u64,
     /// Lines that are not valid requests.
@@ -44,7 +44,7 @@ pub struct Summary {
 }
 
 /// Turns a log into checks as they are sent, so that memory is bounded for a log of any length.
-struct Reading {
+struct LogReader {
     log: AccessLog<'static>,
     one: Option<Arc<str>>,
     keys: HashMap<String, Arc<str>>,
@@ -62,7 +62,7 @@ struct Reading {
 /// The summary covers all clients together, so they are tallied as one subject.
 const SUBJECT: usize = 0;
 
-impl Reading {
+impl LogReader {
     /// The next request whose customer has a credential, and when it is due.
     fn next(&mut self) -> Option<(Option<Instant>, Check)> {
         loop {
@@ -151,19 +151,19 @@ async fn edges(hosts: &[HostPort]) -> Result<Vec<SocketAddr>, Failure> {
 ///
 /// # Errors
 /// Fails if a file is invalid, the log ends early or is mostly unreadable, or a check was not decided.
-pub async fn run(format: Format, args: &Replay) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &Replay) -> Result<(), Failure> {
     replay(format, args, |summary| show(format, summary, to_text)).await
 }
 
 /// Replays the log and passes the summary to `tell`, even if the replay was incomplete.
 async fn replay(
-    format: Format,
+    format: OutputFormat,
     args: &Replay,
-    tell: impl FnOnce(&Summary) -> Result<(), Failure>,
+    tell: impl FnOnce(&ReplaySummary) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (one, keys) = credentials(args)?;
     let (name, log) = log_input::open(&args.log, &args.field)?;
-    let reading = Arc::new(Mutex::new(Reading {
+    let reading = Arc::new(Mutex::new(LogReader {
         log,
         one,
         keys,
@@ -185,7 +185,7 @@ async fn replay(
         }
         (given, _) => edges(given).await?,
     };
-    let progress = Arc::new(Progress::new(format, "replayed", None));
+    let progress = Arc::new(TaskProgress::new(format, "replayed", None));
     let (told, source) = (Arc::clone(&progress), Arc::clone(&reading));
     let advance = Arc::new(move |steps| told.advance(steps));
     // A line is read when a connection is free. That takes only microseconds from a file, but a
@@ -255,8 +255,8 @@ fn decided(tally: &Tally) -> Result<(), Failure> {
     }
 }
 
-fn summarise(log: &LogTally, without_key: u64, tally: &Tally) -> Summary {
-    Summary {
+fn summarise(log: &LogTally, without_key: u64, tally: &Tally) -> ReplaySummary {
+    ReplaySummary {
         requests: log.good,
         bad_lines: log.bad,
         without_key,
@@ -269,7 +269,7 @@ fn summarise(log: &LogTally, without_key: u64, tally: &Tally) -> Summary {
     }
 }
 
-fn to_text(s: &Summary) -> String {
+fn to_text(s: &ReplaySummary) -> String {
     let mut rows = vec![
         vec!["requests".to_owned(), number(s.requests)],
         vec!["bad lines".to_owned(), number(s.bad_lines)],
@@ -303,9 +303,9 @@ fn to_text(s: &Summary) -> String {
     table(&["replay", ""], rows)
 }
 
-type Credentials = (Option<Arc<str>>, HashMap<String, Arc<str>>);
+type ReplayCredentials = (Option<Arc<str>>, HashMap<String, Arc<str>>);
 
-fn credentials(args: &Replay) -> Result<Credentials, Failure> {
+fn credentials(args: &Replay) -> Result<ReplayCredentials, Failure> {
     if let Some(file) = &args.credential_file {
         let text = read(file)?;
         return Ok((Some(Arc::from(text.trim())), HashMap::new()));
@@ -341,7 +341,7 @@ mod tests {
     /// The credentials chosen, and how long after the first each is due, in ms.
     fn read(by: By, speed: &str, keys: &[&str]) -> (Vec<String>, Vec<Option<u128>>, u64) {
         let keys = keys.iter().map(|key| ((*key).to_owned(), Arc::from(*key)));
-        let mut reading = Reading {
+        let mut reading = LogReader {
             log: AccessLog::open(LOG).unwrap(),
             one: None,
             keys: keys.collect(),
@@ -430,7 +430,7 @@ mod tests {
             connections: 1,
         };
         tokio::spawn(door.serve(std::future::pending()));
-        let replayed = replay(Format::Json, &args, |_| Ok(())).await;
+        let replayed = replay(OutputFormat::Json, &args, |_| Ok(())).await;
         assert!(replayed.is_ok(), "{replayed:?}");
         assert_eq!(edge.check_counts().of(Reason::Ok), 5);
     }

@@ -4,8 +4,8 @@ use super::change::post;
 use super::unknown_filter::warn_if_unknown;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::{filtered, pages};
-use crate::cli::args::{Seat, SeatChange};
-use crate::cli::output::{Failure, Format, say, show, table};
+use crate::cli::args::{SeatChangeArgs, SeatCommand};
+use crate::cli::output::{Failure, OutputFormat, say, show, table};
 use serde_json::{Value, json};
 use tollgate_core::base::time::LedgerTime;
 
@@ -16,9 +16,9 @@ const PAGE: usize = 1000;
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, command: &Seat) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &SeatCommand) -> Result<(), Failure> {
     match command {
-        Seat::List {
+        SeatCommand::List {
             customer,
             license,
             admin,
@@ -38,14 +38,14 @@ pub async fn run(format: Format, command: &Seat) -> Result<(), Failure> {
             }
             show(format, &seats, |seats| to_table(seats))
         }
-        Seat::Assign(args) => {
+        SeatCommand::Assign(args) => {
             let done = send("/admin/v1/seats/assign", args).await?;
             show(format, &done, |done| match done["changed"].as_u64() {
                 Some(0) => format!("{} was already assigned", the_seat(done)),
                 _ => format!("{} is assigned", the_seat(done)),
             })
         }
-        Seat::Release(args) => {
+        SeatCommand::Release(args) => {
             let done = send("/admin/v1/seats/release", args).await?;
             show(format, &done, |done| {
                 format!("{} is released", the_seat(done))
@@ -54,7 +54,7 @@ pub async fn run(format: Format, command: &Seat) -> Result<(), Failure> {
     }
 }
 
-async fn send(path: &str, args: &SeatChange) -> Result<Value, Failure> {
+async fn send(path: &str, args: &SeatChangeArgs) -> Result<Value, Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let body = json!({
         "license": args.license, "environment": args.environment, "user": args.user,

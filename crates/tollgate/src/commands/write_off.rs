@@ -2,8 +2,8 @@
 
 use super::change::post;
 use crate::admin::client::AdminClient;
-use crate::cli::args::WriteOff;
-use crate::cli::output::{Failure, Format, number, show};
+use crate::cli::args::WriteOffArgs;
+use crate::cli::output::{Failure, OutputFormat, number, show};
 use serde_json::{Value, json};
 
 /// Runs the command.
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 /// # Errors
 /// Fails with the node's error message, which says how many units are outstanding and how many may
 /// still be held.
-pub async fn run(format: Format, args: &WriteOff) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &WriteOffArgs) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     if args.lost {
         return write_off_lost(format, &client, args).await;
@@ -25,9 +25,9 @@ pub async fn run(format: Format, args: &WriteOff) -> Result<(), Failure> {
 
 /// Writes off all lost units. One request handles a limited number of accounts.
 async fn write_off_lost(
-    format: Format,
+    format: OutputFormat,
     client: &AdminClient,
-    args: &WriteOff,
+    args: &WriteOffArgs,
 ) -> Result<(), Failure> {
     let body = json!({ "customer": args.customer, "reason": args.change.reason });
     let (mut accounts, mut units) = (0_u64, 0_u64);

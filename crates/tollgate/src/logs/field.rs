@@ -7,7 +7,7 @@ use std::str::FromStr;
 /// A field of a logged request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, ValueEnum)]
 #[non_exhaustive]
-pub enum Field {
+pub enum LogField {
     /// The time of the request.
     Time,
     /// The address that connected.
@@ -38,7 +38,7 @@ pub enum Field {
     DurationNs,
 }
 
-impl fmt::Display for Field {
+impl fmt::Display for LogField {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.to_possible_value()
             .map_or(Ok(()), |value| f.write_str(value.get_name()))
@@ -49,7 +49,7 @@ impl fmt::Display for Field {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldKey {
     /// The field.
-    pub field: Field,
+    pub field: LogField,
     /// Its key. A dot leads into a nested object.
     pub key: String,
 }
@@ -59,14 +59,14 @@ impl FromStr for FieldKey {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parsed = text.split_once('=').and_then(|(name, key)| {
-            let field = Field::from_str(&name.replace('_', "-"), true).ok()?;
+            let field = LogField::from_str(&name.replace('_', "-"), true).ok()?;
             let key = key.to_owned();
             (!key.is_empty()).then_some(Self { field, key })
         });
         parsed.ok_or_else(|| {
-            let names: Vec<_> = Field::value_variants()
+            let names: Vec<_> = LogField::value_variants()
                 .iter()
-                .map(Field::to_string)
+                .map(LogField::to_string)
                 .collect();
             format!(
                 "expected NAME=KEY, such as user=auth.tenant, where NAME is one of {}",

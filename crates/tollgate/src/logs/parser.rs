@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use flate2::bufread::MultiGzDecoder;
 
-use super::field::{Field, FieldKey};
-use super::formats::{Formats, Record};
+use super::field::{FieldKey, LogField};
+use super::formats::{Formats, LogRecord};
 use super::utf16::Utf16Reader;
 
 /// The longest valid line, in bytes without its newline. A longer line is skipped and counted as
@@ -20,7 +20,7 @@ use super::utf16::Utf16Reader;
 /// referrer and user agent.
 pub const MAX_LINE_BYTES: usize = 64 * 1024;
 
-/// The number of bad lines whose position and reason a [`Tally`] keeps. All are counted.
+/// The number of bad lines whose position and reason a [`LineCounts`] keeps. All are counted.
 pub const KEPT_BAD_LINES: usize = 5;
 
 /// The error message for a file in which no line is a request.
@@ -53,14 +53,14 @@ pub struct LogLine<'a> {
     /// The response's status, 0 to 999 (nginx logs 000 and 499 for requests it never answered). It
     /// is 0 if the line has none.
     pub status: u16,
-    /// The same as [`Entry::response_bytes`], but 0 if the line does not have it.
+    /// The same as [`LogEntry::response_bytes`], but 0 if the line does not have it.
     pub bytes: u64,
 }
 
 /// One request, with the fields that only some formats have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Entry<'a> {
+pub struct LogEntry<'a> {
     /// The fields that every format has.
     pub line: LogLine<'a>,
     /// The original client's IP address according to `X-Forwarded-For`: the first public address in
@@ -100,13 +100,13 @@ pub enum BadReason {
     /// The line starts like a JSON object, but is not valid JSON.
     Json,
     /// A JSON object has no usable value for a field that every request needs.
-    JsonField(Field),
+    JsonField(LogField),
     /// The time is not in the form that the line's format uses.
     Timestamp,
     /// A W3C line has more or fewer values than its `#Fields` directive names.
     Columns,
     /// A W3C log has no column for a field that every request needs.
-    MissingColumn(Field),
+    MissingColumn(LogField),
     /// The line is another message of the server, such as an error.
     OtherMessage,
     /// The line has a carriage return in its middle, so it probably holds several requests.
@@ -164,7 +164,7 @@ impl fmt::Display for BadLine {
 /// Counts of what has been read so far. `good + bad` is the number of lines, apart from the
 /// directives of a W3C log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct LineCounts {
     /// The number of lines returned as requests.
     pub good: u64,
     /// The number of invalid lines.
@@ -175,7 +175,7 @@ pub struct Tally {
     pub first_bad: Vec<BadLine>,
 }
 
-impl Tally {
+impl LineCounts {
     /// All whole lines read, good and bad.
     #[must_use]
     pub fn lines(&self) -> u64 {
@@ -230,11 +230,11 @@ pub struct AccessLog<'r> {
     /// The current line as text.
     text: String,
     formats: Formats,
-    /// The current request, which an [`Entry`] borrows.
-    record: Record,
+    /// The current request, which an [`LogEntry`] borrows.
+    record: LogRecord,
     line_number: u64,
     unreadable: u64,
-    tally: Tally,
+    tally: LineCounts,
 }
 
 impl fmt::Debug for AccessLog<'_> {
@@ -288,10 +288,10 @@ impl<'r> AccessLog<'r> {
             raw: Vec::new(),
             text: String::new(),
             formats: Formats::default(),
-            record: Record::default(),
+            record: LogRecord::default(),
             line_number: 0,
             unreadable: 0,
-            tally: Tally::default(),
+            tally: LineCounts::default(),
         })
     }
 
@@ -314,15 +314,15 @@ impl<'r> AccessLog<'r> {
     ///
     /// # Errors
     /// Fails if the source does. Later calls then return `None`.
-    pub fn next_entry(&mut self) -> Result<Option<Entry<'_>>, ReadError> {
+    pub fn next_entry(&mut self) -> Result<Option<LogEntry<'_>>, ReadError> {
         loop {
             let parsed = match self.read_line()? {
-                Taken::End => return Ok(None),
-                Taken::TooLong => Err(BadReason::TooLong),
-                Taken::Line if self.text.trim_end().contains('\r') => {
+                LineResult::End => return Ok(None),
+                LineResult::TooLong => Err(BadReason::TooLong),
+                LineResult::Line if self.text.trim_end().contains('\r') => {
                     Err(BadReason::CarriageReturn)
                 }
-                Taken::Line => {
+                LineResult::Line => {
                     // Joined files can have a byte order mark at the start of any line.
                     let text = self.text.trim_start_matches('\u{feff}');
                     if self.formats.take_directive(text) {
@@ -361,17 +361,17 @@ impl<'r> AccessLog<'r> {
 
     /// The counts so far. They are final once [`Self::next_line`] has returned `None` or an error.
     #[must_use]
-    pub fn tally(&self) -> &Tally {
+    pub fn tally(&self) -> &LineCounts {
         &self.tally
     }
 
     /// Takes one line into `self.text`, without its line ending.
-    fn read_line(&mut self) -> Result<Taken, ReadError> {
+    fn read_line(&mut self) -> Result<LineResult, ReadError> {
         self.raw.clear();
         // Two bytes more than a line may have: room for its `\r\n`.
         if self.ended || self.read_until_newline(MAX_LINE_BYTES + 2)? == 0 {
             self.ended = true;
-            return Ok(Taken::End);
+            return Ok(LineResult::End);
         }
         let mut complete = self.raw.ends_with(b"\n");
         if complete {
@@ -386,14 +386,14 @@ impl<'r> AccessLog<'r> {
                 complete =
                     self.read_until_newline(MAX_LINE_BYTES)? == 0 || self.raw.ends_with(b"\n");
             }
-            return Ok(Taken::TooLong);
+            return Ok(LineResult::TooLong);
         }
         self.text.clear();
         match std::str::from_utf8(&self.raw) {
             Ok(text) => self.text.push_str(text),
             Err(_) => self.text.push_str(&String::from_utf8_lossy(&self.raw)),
         }
-        Ok(Taken::Line)
+        Ok(LineResult::Line)
     }
 
     /// Appends to `self.raw` until a newline, the end of the source or `limit` bytes, and returns
@@ -419,7 +419,7 @@ impl<'r> AccessLog<'r> {
 }
 
 /// What [`AccessLog::read_line`] found.
-enum Taken {
+enum LineResult {
     Line,
     TooLong,
     End,

@@ -1,10 +1,10 @@
 //! Chooses the field of a log line that identifies the customer, for the `--by` option.
 
 use crate::logs::address::is_private;
-use crate::logs::parser::{Entry, LogLine, NO_CLIENT};
+use crate::logs::parser::{LogEntry, LogLine, NO_CLIENT};
 use std::borrow::Cow;
 use std::net::IpAddr;
-use tollgate_core::model::subject::network;
+use tollgate_core::model::account::network;
 
 /// The field of a log line that identifies the customer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -24,7 +24,7 @@ pub enum By {
 impl By {
     /// Returns the request's subject, or `None` if the entry does not have that field.
     #[must_use]
-    pub fn of_entry<'l>(self, entry: &Entry<'l>) -> Option<Cow<'l, str>> {
+    pub fn of_entry<'l>(self, entry: &LogEntry<'l>) -> Option<Cow<'l, str>> {
         match (self, entry.forwarded_for) {
             (Self::ForwardedFor, Some(client)) => Some(grouped(client)),
             _ => self.of(&entry.line),

@@ -1,4 +1,4 @@
-//! [`Addresses`]: finds the IP addresses of a peer's name, and dials them until one answers.
+//! [`HostAddresses`]: finds the IP addresses of a peer's name, and dials them until one answers.
 //!
 //! A dial does not wait for DNS if it knows an address. It starts with the one that worked last
 //! time, while a lookup runs in the background. A slow lookup is never canceled, so its answer
@@ -21,22 +21,22 @@ const HEAD_START: Duration = Duration::from_millis(250);
 const ADDRESSES_MAX: usize = 32;
 
 /// A running lookup of `host:port`.
-pub(super) type Lookup = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send>>;
+pub(super) type HostLookup = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send>>;
 
 /// Starts a lookup with the operating system's resolver.
-pub(super) fn system_lookup(name: String) -> Lookup {
+pub(super) fn system_lookup(name: String) -> HostLookup {
     Box::pin(async move { Ok(tokio::net::lookup_host(name).await?.collect()) })
 }
 
 /// What is known about the addresses of one `host:port`.
-pub(super) struct Addresses {
+pub(super) struct HostAddresses {
     name: String,
-    resolver: Box<dyn Fn(String) -> Lookup + Send + Sync>,
-    known: Arc<watch::Sender<Known>>,
+    resolver: Box<dyn Fn(String) -> HostLookup + Send + Sync>,
+    known: Arc<watch::Sender<KnownAddresses>>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct KnownAddresses {
     /// The address of the last connection, unless a later lookup no longer lists it.
     last_good: Option<SocketAddr>,
     /// The answer of the last successful lookup.
@@ -46,7 +46,7 @@ struct Known {
     is_looking: bool,
 }
 
-impl Known {
+impl KnownAddresses {
     /// The addresses that are not in `tried`, in the order in which to dial them.
     fn untried(&self, tried: &[SocketAddr]) -> VecDeque<SocketAddr> {
         let others = self.found.iter().filter(|at| Some(**at) != self.last_good);
@@ -68,10 +68,10 @@ impl Known {
     }
 }
 
-impl Addresses {
+impl HostAddresses {
     pub(super) fn new(
         name: String,
-        resolver: impl Fn(String) -> Lookup + Send + Sync + 'static,
+        resolver: impl Fn(String) -> HostLookup + Send + Sync + 'static,
     ) -> Self {
         Self {
             name,
@@ -137,7 +137,7 @@ impl Addresses {
 
     /// Starts a lookup unless one is still running, so that a dead resolver blocks only one thread.
     fn start_lookup(&self) {
-        let is_idle = |known: &mut Known| !std::mem::replace(&mut known.is_looking, true);
+        let is_idle = |known: &mut KnownAddresses| !std::mem::replace(&mut known.is_looking, true);
         if self.known.send_if_modified(is_idle) {
             let (lookup, known) = ((self.resolver)(self.name.clone()), self.known.clone());
             tokio::spawn(async move {
@@ -155,7 +155,7 @@ impl Addresses {
     }
 }
 
-impl fmt::Debug for Addresses {
+impl fmt::Debug for HostAddresses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }
@@ -193,13 +193,13 @@ mod tests {
 
     /// A name whose lookups take the given ms and give the given answers, one after the other. An
     /// empty answer stands for an error. Also returns the number of lookups so far.
-    fn name(lookups: &[(u64, &[&str])]) -> (Addresses, Arc<AtomicUsize>) {
+    fn name(lookups: &[(u64, &[&str])]) -> (HostAddresses, Arc<AtomicUsize>) {
         let parse = |all: &[&str]| all.iter().map(|at| at.parse().unwrap()).collect();
         let lookups: Vec<(u64, Vec<SocketAddr>)> =
             lookups.iter().map(|(ms, all)| (*ms, parse(all))).collect();
         let count = Arc::new(AtomicUsize::new(0));
         let counted = count.clone();
-        let resolver = move |_| -> Lookup {
+        let resolver = move |_| -> HostLookup {
             let number = counted.fetch_add(1, Ordering::Relaxed);
             let (ms, found) = lookups[number.min(lookups.len() - 1)].clone();
             Box::pin(async move {
@@ -210,11 +210,14 @@ mod tests {
                 }
             })
         };
-        (Addresses::new("gate.test:1".to_owned(), resolver), count)
+        (
+            HostAddresses::new("gate.test:1".to_owned(), resolver),
+            count,
+        )
     }
 
     /// Dials a peer that answers only at `listening`. Returns the ms that it took, or the error.
-    async fn dial(addresses: &Addresses, listening: &str) -> Result<u128, String> {
+    async fn dial(addresses: &HostAddresses, listening: &str) -> Result<u128, String> {
         let (listening, began): (SocketAddr, _) = (listening.parse().unwrap(), Instant::now());
         let dial = |address| async move {
             if address != listening {

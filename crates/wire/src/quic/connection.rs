@@ -139,18 +139,18 @@ impl Connection {
         })
     }
 
-    /// Returns the next stream that the peer opens. Spawn [`Opening::identify`] so that a late
+    /// Returns the next stream that the peer opens. Spawn [`OpenedStream::identify`] so that a late
     /// first frame delays no other stream. It is cancel safe.
     ///
     /// # Errors
     /// [`StreamError`] once the connection is gone.
-    pub async fn accept(&self) -> Result<Opening, StreamError> {
+    pub async fn accept(&self) -> Result<OpenedStream, StreamError> {
         let (send, receive) = self
             .quinn
             .accept_bi()
             .await
             .map_err(|error| self.gone(error))?;
-        Ok(Opening {
+        Ok(OpenedStream {
             send: SendHalf::new(send),
             reader: FrameReader::accepting(receive),
         })
@@ -199,7 +199,7 @@ impl Connection {
 
 /// A stream the peer has opened; what for stands in its first frame.
 #[derive(Debug)]
-pub struct Opening {
+pub struct OpenedStream {
     send: SendHalf,
     reader: FrameReader<RecvStream>,
 }
@@ -213,7 +213,7 @@ pub enum Accepted {
     Request(Question),
 }
 
-impl Opening {
+impl OpenedStream {
     /// Waits for the first frame, at most [`FIRST_FRAME_DEADLINE`]. Dropping it resets the stream.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 //! The attempt runs in its own task and all callers wait for it. A caller with a short deadline,
 //! such as a Raft call, therefore cannot cancel it for the others.
 
-use super::addresses::{Addresses, system_lookup};
+use super::addresses::{HostAddresses, system_lookup};
 use super::{Connection, DialError, Endpoint, Protocol};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -23,25 +23,25 @@ pub const LIVED_MIN: Duration = Duration::from_secs(1);
 /// One connection to one node, made when asked for. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Dialer {
-    shared: Arc<Shared>,
+    shared: Arc<DialerShared>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct DialerShared {
     endpoint: Endpoint,
     node: NodeId,
-    addresses: Addresses,
+    addresses: HostAddresses,
     protocol: Protocol,
-    state: Mutex<State>,
+    state: Mutex<DialState>,
 }
 
-type Outcome = Option<Result<Connection, DialError>>;
+type DialOutcome = Option<Result<Connection, DialError>>;
 
 #[derive(Debug)]
-enum State {
+enum DialState {
     Idle,
     Dialling {
-        outcome: watch::Receiver<Outcome>,
+        outcome: watch::Receiver<DialOutcome>,
         failures: u32,
     },
     Connected {
@@ -58,7 +58,7 @@ enum State {
 
 enum Begun {
     AtOnce(Result<Connection, DialError>),
-    Dialling(watch::Receiver<Outcome>),
+    Dialling(watch::Receiver<DialOutcome>),
 }
 
 impl Dialer {
@@ -66,12 +66,12 @@ impl Dialer {
     /// the dial waits for that only if no known address answers.
     #[must_use]
     pub fn new(endpoint: Endpoint, node: NodeId, address: String, protocol: Protocol) -> Self {
-        let state = Mutex::new(State::Idle);
+        let state = Mutex::new(DialState::Idle);
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(DialerShared {
                 endpoint,
                 node,
-                addresses: Addresses::new(address, system_lookup),
+                addresses: HostAddresses::new(address, system_lookup),
                 protocol,
                 state,
             }),
@@ -103,7 +103,7 @@ impl Dialer {
     #[must_use]
     pub fn open_connection(&self) -> Option<Connection> {
         match &*self.shared.lock() {
-            State::Connected { connection, .. } if connection.close_reason().is_none() => {
+            DialState::Connected { connection, .. } if connection.close_reason().is_none() => {
                 Some(connection.clone())
             }
             _ => None,
@@ -111,7 +111,7 @@ impl Dialer {
     }
 }
 
-impl State {
+impl DialState {
     fn failed(failures: u32, last: DialError) -> Self {
         Self::Failed {
             failures,
@@ -121,8 +121,8 @@ impl State {
     }
 }
 
-impl Shared {
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
+impl DialerShared {
+    fn lock(&self) -> std::sync::MutexGuard<'_, DialState> {
         // Nothing panics while it is held; each state is valid alone.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -130,7 +130,7 @@ impl Shared {
     /// Answers from what is there, or begins a dial unless one is running.
     fn begin(self: &Arc<Self>) -> Begun {
         let mut state = self.lock();
-        if let State::Connected {
+        if let DialState::Connected {
             connection,
             since,
             failures,
@@ -144,23 +144,23 @@ impl Shared {
                 source,
             };
             *state = if since.elapsed() < LIVED_MIN {
-                State::failed(failures.saturating_add(1), last)
+                DialState::failed(failures.saturating_add(1), last)
             } else {
-                State::Idle
+                DialState::Idle
             };
         }
         let failures = match &*state {
-            State::Dialling { outcome, .. } => return Begun::Dialling(outcome.clone()),
-            State::Failed { until, last, .. } if *until > Instant::now() => {
+            DialState::Dialling { outcome, .. } => return Begun::Dialling(outcome.clone()),
+            DialState::Failed { until, last, .. } if *until > Instant::now() => {
                 let retry_in = until.saturating_duration_since(Instant::now());
                 let last = Box::new(last.clone());
                 return Begun::AtOnce(Err(DialError::BackingOff { retry_in, last }));
             }
-            State::Failed { failures, .. } => *failures,
-            State::Idle | State::Connected { .. } => 0,
+            DialState::Failed { failures, .. } => *failures,
+            DialState::Idle | DialState::Connected { .. } => 0,
         };
         let (sender, outcome) = watch::channel(None);
-        *state = State::Dialling {
+        *state = DialState::Dialling {
             outcome: outcome.clone(),
             failures,
         };
@@ -168,21 +168,21 @@ impl Shared {
         Begun::Dialling(outcome)
     }
 
-    async fn dial(self: Arc<Self>, sender: watch::Sender<Outcome>) {
+    async fn dial(self: Arc<Self>, sender: watch::Sender<DialOutcome>) {
         let dialled = self.resolve_and_dial().await;
         {
             let mut state = self.lock();
             let failures = match &*state {
-                State::Dialling { failures, .. } => *failures,
+                DialState::Dialling { failures, .. } => *failures,
                 _ => 0,
             };
             *state = match &dialled {
-                Ok(connection) => State::Connected {
+                Ok(connection) => DialState::Connected {
                     connection: connection.clone(),
                     since: Instant::now(),
                     failures,
                 },
-                Err(last) => State::failed(failures.saturating_add(1), last.clone()),
+                Err(last) => DialState::failed(failures.saturating_add(1), last.clone()),
             };
         }
         sender.send_replace(Some(dialled));

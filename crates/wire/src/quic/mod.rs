@@ -20,7 +20,7 @@ mod error;
 mod lineage;
 
 pub use connection::{
-    Accepted, Connection, Framed, Opening, Question, RequestError, SendHalf, StreamError,
+    Accepted, Connection, Framed, OpenedStream, Question, RequestError, SendHalf, StreamError,
 };
 pub use dialer::{BACKOFF_FIRST, BACKOFF_MAX, Dialer, LIVED_MIN};
 pub use error::{AcceptError, DialError, ListenError};

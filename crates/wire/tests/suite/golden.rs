@@ -18,17 +18,19 @@ use tollgate_core::base::ids::{
 };
 use tollgate_core::base::tagged::{Advisory, Tagged};
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{
-    Allowance, LicenseStatus, Limit, OnSwitch, OnUnavailable, Overage, Pace, PepperId, Problem,
-    SecretMac,
-};
-use tollgate_core::ledger::absence::Absence;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Census, Change, Item};
 use tollgate_core::ledger::records::{Record, RecordKey};
-use tollgate_core::model::account::{AccountId, Environment, Name, Per, Window, WindowId};
+use tollgate_core::ledger::tables::absence::Absence;
+use tollgate_core::model::account::{AccountId, Environment, Name, Per, WindowId};
 use tollgate_core::model::calendar::{Calendar, StatedCalendar};
+use tollgate_core::model::catalog::{
+    Allowance, LicenseStatus, Limit, OnSwitch, OnUnavailable, Overage, Pace, PepperId, SecretMac,
+};
+use tollgate_core::model::principal::{Principal, PrincipalLimit};
+use tollgate_core::model::problem::Problem;
 use tollgate_core::model::rate::Rate;
 use tollgate_core::model::share::Share;
+use tollgate_core::model::window::Window;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Census, Change, Item};
 use tollgate_core::protocol::cluster_info::{ClusterId, ClusterInfo, Member, MemberList};
 use tollgate_core::protocol::command::{
     Assign, AssignReply, Attendance, BucketLine, Buckets, CloseSession, Command, Entry,
@@ -38,9 +40,9 @@ use tollgate_core::protocol::command::{
 };
 use tollgate_core::protocol::message::{
     AnswerLine, Ask, AskAnswer, Demand, DemandLine, EdgeMessage, Held, Hello, Lease, LeaseAnswer,
-    LeaseLine, LeaseState, NodeMessage, Principal, PrincipalLimit, Recall, Rejoin, Rejoined,
-    Resolve, ResolveAnswer, ResolveOutcome, Route, Sender, SessionAnswer, ShareLine, ShareLines,
-    Shares, SharesOutcome, SlotAnswer, SlotDemand, SlotLease, SlotOutcome, SlotShares, Standing,
+    LeaseLine, LeaseState, NodeMessage, Recall, Rejoin, Rejoined, Resolve, ResolveAnswer,
+    ResolveOutcome, Route, Sender, SessionAnswer, ShareLine, ShareLines, Shares, SharesOutcome,
+    SlotAnswer, SlotDemand, SlotLease, SlotOutcome, SlotShares, Standing,
 };
 use tollgate_wire::codec::{DecodeError, budget, decode, encode};
 
@@ -187,7 +189,7 @@ fn caller_terms() -> tollgate_core::model::terms::CallerTerms {
         credited: [name("calls")].into(),
         allow_ip: vec!["203.0.113.0/24".parse().unwrap()],
         ending: tollgate_core::model::terms::Ending::PastDue,
-        status: Some(tollgate_core::catalog::LicenseStatus::PastDue),
+        status: Some(tollgate_core::model::catalog::LicenseStatus::PastDue),
         ..Default::default()
     };
     terms.plan.scopes.insert("orders:read".parse().unwrap());
@@ -258,7 +260,7 @@ fn demand() -> Demand {
         void: false,
         demand: 7200,
         cost: 1,
-        clump: 7,
+        batch: 7,
         urgent: true,
         pressed: false,
         needs_share: false,
@@ -772,7 +774,7 @@ fn what_the_log_carries() {
         crate::golden_delivery::changes().last().unwrap(),
     ];
     frozen("change.txt", &[changes(), of_version_3].concat());
-    let tagged = tollgate_core::ledger::admin::TaggedItem::NoRoutes.into();
+    let tagged = tollgate_core::protocol::item::TaggedItem::NoRoutes.into();
     frozen("item.txt", &[items(), vec![tagged]].concat());
     frozen("environment.txt", &[Environment::Live, Environment::Test]);
     frozen(

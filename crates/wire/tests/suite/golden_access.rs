@@ -13,17 +13,18 @@ use tollgate_core::base::hex;
 use tollgate_core::base::ids::{NodeId, Revision};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::idempotency::Holder;
 use tollgate_core::ledger::admin::access::{
     AccessKey, AccessRecord, ApiUse, ChangeRequest, Decision, Difference, Outcome, Policy, Token,
 };
-use tollgate_core::ledger::admin::replies::Holder;
-use tollgate_core::ledger::admin::{AdminReply, Change, TaggedItem};
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::{
     AccessChange, AccessReply, AdminRole, NewToken, ResourceKind,
 };
+use tollgate_core::protocol::admin::{AdminReply, Change};
 use tollgate_core::protocol::audit::Action;
+use tollgate_core::protocol::item::TaggedItem;
 use tollgate_wire::codec::{budget, decode, encode};
 
 fn name(text: &str) -> Name {

@@ -20,7 +20,8 @@ use tollgate_core::ledger::billing::statement::{Closing, Correction, Line, State
 use tollgate_core::ledger::billing::stored::{BillingKey, BillingRecord};
 use tollgate_core::ledger::billing::{Head, Settings};
 use tollgate_core::ledger::records::{Record, RecordKey};
-use tollgate_core::model::account::{Environment, Name, Window};
+use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::window::Window;
 use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::billing::{BillingChange, Part};
 use tollgate_wire::codec;

@@ -14,17 +14,19 @@ use tollgate_core::base::hex;
 use tollgate_core::base::ids::{Incarnation, Revision};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{CatalogKey, CatalogRecord, PepperId, SecretMac};
-use tollgate_core::ledger::admin::{Change, Item, TaggedItem};
+use tollgate_core::catalog::records::{CatalogKey, CatalogRecord};
 use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::catalog::{PepperId, SecretMac};
 use tollgate_core::model::identity::{
     AcceptedCredentials, IdentityDigest, IdentityProvider, SignatureAlgorithm, Verifier,
 };
 use tollgate_core::model::key_details::{DeclaredCaller, KeyDetails, KeyKind, SealedSecret};
 use tollgate_core::model::terms::{CallerTerms, KeyTerms};
+use tollgate_core::protocol::admin::{Change, Item};
 use tollgate_core::protocol::credentials::{
     CredentialItem, ImportedKey, KeyChange, SharedSecretKey,
 };
+use tollgate_core::protocol::item::TaggedItem;
 use tollgate_wire::codec::{budget, decode, encode};
 
 const MAC: SecretMac = SecretMac {

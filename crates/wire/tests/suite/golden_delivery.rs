@@ -14,14 +14,14 @@ use tollgate_core::base::hex;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::expiries::{Expiring, ExpiryNotice};
-use tollgate_core::ledger::admin::Change;
-use tollgate_core::ledger::delivery::{
+use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::ledger::tables::delivery::{
     DeliveryKey, DeliveryRecord, Destination, Progress, Rejection,
 };
-use tollgate_core::ledger::events::EventKind;
-use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::ledger::tables::events::EventKind;
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::key_details::SealedSecret;
+use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::delivery::{
     DeliveryReport, DestinationAction, DestinationChange, DestinationId, DestinationKind, Format,

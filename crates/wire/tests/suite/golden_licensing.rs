@@ -12,15 +12,17 @@ use std::sync::Arc;
 use tollgate_core::base::hex;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{
-    Allowance, CatalogKey, CatalogRecord, LicenseRecord, LicenseStatus, Limit, OnSwitch,
-    OnUnavailable, PepperId, RoutesMeta, SecretMac,
-};
-use tollgate_core::ledger::admin::{Change, Item, RestrictedKey, TaggedItem};
+use tollgate_core::catalog::records::{CatalogKey, CatalogRecord};
+use tollgate_core::catalog::{LicenseRecord, RoutesMeta};
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{
+    Allowance, LicenseStatus, Limit, OnSwitch, OnUnavailable, PepperId, SecretMac,
+};
 use tollgate_core::model::routes::Route;
 use tollgate_core::model::terms::{KeyTerms, LicenseTerms, Meter, PlanTerms};
+use tollgate_core::protocol::admin::{Change, Item};
+use tollgate_core::protocol::item::{RestrictedKey, TaggedItem};
 use tollgate_wire::codec::{budget, decode, encode};
 
 fn name(text: &str) -> Name {

@@ -2,10 +2,10 @@
 
 use tollgate_core::base::ids::Epoch;
 use tollgate_core::base::tagged::Tagged;
-use tollgate_core::ledger::admin::Census;
-use tollgate_core::ledger::losses::Lost;
+use tollgate_core::ledger::accounts::losses::Lost;
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::admin::Census;
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::losses::{LossLine, Losses};
 

@@ -18,24 +18,27 @@ use tollgate_core::base::ids::{
     Boot, Epoch, Incarnation, NodeId, Nonce, Revision, Seq, SessionId, Slot,
 };
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::model::{CountedPlan, FormerPlan};
-use tollgate_core::catalog::{
-    Allowance, CatalogKey, CatalogMeta, CatalogRecord, Customer, Key, License, LicenseStatus,
-    Limit, OnSwitch, OnUnavailable, Overage, Pace, PepperId, Plan, Quota, Secret, SecretMac,
-    SwitchedWindow,
-};
+use tollgate_core::catalog::idempotency::Remembered;
+use tollgate_core::catalog::records::{CatalogKey, CatalogMeta, CatalogRecord};
+use tollgate_core::catalog::staging::{Part, PartKey};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::absence::Absence;
 use tollgate_core::ledger::accounts::Row;
-use tollgate_core::ledger::admin::replies::Remembered;
-use tollgate_core::ledger::admin::staging::{Part, PartKey};
-use tollgate_core::ledger::admin::{AdminReply, Item};
-use tollgate_core::ledger::records::{Meta, Record, RecordKey, SuspenseKey, UsageKey};
-use tollgate_core::ledger::sessions::Session;
-use tollgate_core::ledger::slots::{NodeEntry, SlotEntry};
-use tollgate_core::model::account::{AccountId, Environment, Name, Per, Window};
+use tollgate_core::ledger::accounts::suspense::SuspenseKey;
+use tollgate_core::ledger::accounts::usage::UsageKey;
+use tollgate_core::ledger::records::{Record, RecordKey};
+use tollgate_core::ledger::tables::Meta;
+use tollgate_core::ledger::tables::absence::Absence;
+use tollgate_core::ledger::tables::sessions::Session;
+use tollgate_core::ledger::tables::slots::{NodeEntry, SlotEntry};
+use tollgate_core::model::account::{AccountId, Environment, Name, Per};
 use tollgate_core::model::calendar::{Changed, StatedCalendar, Zone};
+use tollgate_core::model::catalog::{
+    Allowance, CountedPlan, Customer, FormerPlan, Key, License, LicenseStatus, Limit, OnSwitch,
+    OnUnavailable, Overage, Pace, PepperId, Plan, Quota, Secret, SecretMac, SwitchedWindow,
+};
 use tollgate_core::model::rate::Rate;
+use tollgate_core::model::window::Window;
+use tollgate_core::protocol::admin::{AdminReply, Item};
 use tollgate_core::protocol::audit::{Action, AuditEntry};
 use tollgate_wire::codec::{DecodeError, budget, decode, encode};
 
@@ -132,7 +135,7 @@ fn ledger_records() -> Vec<(RecordKey, Record)> {
         (
             RecordKey::ClusterId,
             Record::ClusterId(tollgate_core::base::tagged::Tagged(
-                tollgate_core::ledger::cluster_id::ClusterIdEntry {
+                tollgate_core::ledger::tables::cluster_id::ClusterIdEntry {
                     id: tollgate_core::protocol::cluster_info::ClusterId(7),
                     incarnation: Incarnation(1),
                     older_than_id: true,
@@ -335,9 +338,9 @@ fn has_variants<T: DeserializeOwned + Debug>(count: usize) {
 fn billing_records() -> Vec<(RecordKey, Record)> {
     use tollgate_core::base::tagged::Tagged;
     use tollgate_core::catalog::QuotaTerms;
-    use tollgate_core::ledger::credits::Credit;
-    use tollgate_core::ledger::events::{Event, EventKind};
-    use tollgate_core::ledger::tally::Tally;
+    use tollgate_core::ledger::accounts::credits::Credit;
+    use tollgate_core::ledger::accounts::tally::Tally;
+    use tollgate_core::ledger::tables::events::{Event, EventKind};
 
     let account = AccountId::parse("live/acme/-/customer/calls/open").unwrap();
     let tally = Tally {
@@ -383,8 +386,8 @@ fn billing_records() -> Vec<(RecordKey, Record)> {
 /// The records of a key's activity, and the event that goes with them.
 fn key_activity_records() -> [(RecordKey, Record); 3] {
     use tollgate_core::base::tagged::Tagged;
-    use tollgate_core::ledger::events::{Event, EventKind};
-    use tollgate_core::ledger::key_activity::LastSeen;
+    use tollgate_core::ledger::tables::events::{Event, EventKind};
+    use tollgate_core::ledger::tables::key_activity::LastSeen;
 
     let seen = Tagged(LastSeen { at: time(1) });
     let event = Event {

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use tollgate_core::base::hex;
 use tollgate_core::base::ids::{Incarnation, Revision};
 use tollgate_core::base::tagged::Tagged;
-use tollgate_core::catalog::{CatalogKey, CatalogRecord};
-use tollgate_core::ledger::admin::Item;
+use tollgate_core::catalog::records::{CatalogKey, CatalogRecord};
 use tollgate_core::model::account::Name;
 use tollgate_core::model::labels::{LabelOwner, Labels};
+use tollgate_core::protocol::admin::Item;
 use tollgate_core::protocol::resources::{Guard, LabelChange, ResourceItem};
 use tollgate_wire::codec::{budget, decode, encode};
 

@@ -9,7 +9,7 @@ use tollgate_core::base::ids::{Incarnation, Revision};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::records::{Record, RecordKey};
-use tollgate_core::ledger::seats::Seat;
+use tollgate_core::ledger::tables::seats::Seat;
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::seats::{

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, NodeId, SessionId, Units};
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::account::AccountId;
+use tollgate_core::model::principal::Principal;
 use tollgate_core::protocol::command::UsageLine;
-use tollgate_core::protocol::message::{LeaseState, Principal, Route, SlotAnswer, SlotOutcome};
-use tollgate_core::quota::lessee::{Cell as _, Fate, Lessee, Output};
+use tollgate_core::protocol::message::{LeaseState, Route, SlotAnswer, SlotOutcome};
+use tollgate_core::quota::lessee::{Fate, Lessee, LesseeCell as _, LesseeOutput};
 use tollgate_core::quota::reporter::Reporter;
 
 /// How long a check waits for units.
@@ -223,12 +224,12 @@ impl Edge {
         let mut wires = Vec::new();
         while let Some(output) = self.lessee.poll(Mono(now)) {
             match output {
-                Output::Lease { lease, .. } => {
+                LesseeOutput::Lease { lease, .. } => {
                     self.tally.round_trips += 1;
                     wires.push(Wire::Lease(lease));
                 }
-                Output::Held { held, .. } => wires.push(Wire::Held(held)),
-                Output::Fenced => unreachable!("no boot of a figure has a successor"),
+                LesseeOutput::Held { held, .. } => wires.push(Wire::Held(held)),
+                LesseeOutput::Fenced => unreachable!("no boot of a figure has a successor"),
             }
         }
         let is_due = |reporter: &Reporter| {

@@ -12,8 +12,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::ledger::windows::EARLY_MS;
-use tollgate_core::protocol::message::Principal;
+use tollgate_core::ledger::accounts::windows::EARLY_MS;
+use tollgate_core::model::principal::Principal;
 use tollgate_core::quota::lessee::Fate;
 
 /// Callers are prepared for within so much of the minute.

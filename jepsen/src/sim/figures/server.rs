@@ -5,11 +5,12 @@ use super::super::wire::{Resolved, Wire};
 use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, Incarnation, LeaseNo, NodeId, Nonce, SessionId, Slot, Units};
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{self, AdminCommand, Change, Item};
-use tollgate_core::model::account::{Environment, Per, Window};
+use tollgate_core::model::account::{Environment, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
+use tollgate_core::model::window::Window;
+use tollgate_core::protocol::admin::{AdminCommand, Change, Item, parts};
 use tollgate_core::protocol::command::{
     Assign, Command, Entry, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Reply,
 };
@@ -84,7 +85,7 @@ impl Server {
         }
         let mut ledger = Ledger::new(Incarnation(1));
         let boot = start(&mut ledger, begins, Nonce(1));
-        for items in admin::parts(items(callers, allowance)) {
+        for items in parts(items(callers, allowance)) {
             let change = AdminCommand {
                 principal: name("simulator"),
                 idempotency_key: None,

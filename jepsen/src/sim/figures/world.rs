@@ -14,7 +14,7 @@ use tollgate_core::base::ids::{Boot, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::protocol::command::{Command, Report};
 use tollgate_core::protocol::message::Route;
-use tollgate_core::quota::issuer::Output;
+use tollgate_core::quota::issuer::IssuerOutput;
 use tollgate_core::quota::reporter::PATIENCE_MS;
 
 /// How long a message takes.
@@ -342,17 +342,17 @@ impl World {
 
     /// Does what the issuer wants done.
     fn drain(&mut self) {
-        let wanted: Vec<Output> =
+        let wanted: Vec<IssuerOutput> =
             self.serve(|server| std::iter::from_fn(|| server.issuer.poll()).collect());
         for output in wanted {
             match output {
-                Output::Propose(position) => self.propose(None, Command::Position(position)),
-                Output::Tick => self.propose(None, Command::Tick),
-                Output::Answer(answer) => {
+                IssuerOutput::Propose(position) => self.propose(None, Command::Position(position)),
+                IssuerOutput::Tick => self.propose(None, Command::Tick),
+                IssuerOutput::Answer(answer) => {
                     let edge = self.boots[&answer.boot];
                     self.send_to_edge(edge, Wire::Answer(answer));
                 }
-                Output::Recall { to, recall } => {
+                IssuerOutput::Recall { to, recall } => {
                     self.send_to_edge(self.boots[&to], Wire::Recall(recall));
                 }
             }

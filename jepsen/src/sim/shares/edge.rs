@@ -15,9 +15,10 @@ use std::collections::BTreeMap;
 use tollgate_core::base::ids::{AskNo, Boot, NodeId, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
+use tollgate_core::model::principal::Principal;
 use tollgate_core::model::share::ASK_TTL_MS;
-use tollgate_core::protocol::message::{Principal, Standing};
-use tollgate_core::shares::sharer::{AskEnd, Cell as _, Output, Sharer, Want};
+use tollgate_core::protocol::message::Standing;
+use tollgate_core::shares::sharer::{AskEnd, Sharer, SharerCell as _, SharerOutput, Want};
 
 /// An edge counts on what it holds for so long from the sending of a keepalive that was answered.
 const TRUSTS_MS: u64 = 5000;
@@ -317,7 +318,7 @@ impl World {
                 return;
             };
             match output {
-                Output::Demand { to, demand } => {
+                SharerOutput::Demand { to, demand } => {
                     let node = usize::try_from(to.0 - 1).unwrap_or(0);
                     // Not sent: the sharer says it again.
                     if edge.links[node].boot.is_some() {
@@ -325,8 +326,8 @@ impl World {
                         self.send(Actor::Edge(number), Actor::Node(node), wire);
                     }
                 }
-                Output::Asked { ask, end } => self.ask_ended(number, ask, end),
-                Output::Fenced => self.open_again(number),
+                SharerOutput::Asked { ask, end } => self.ask_ended(number, ask, end),
+                SharerOutput::Fenced => self.open_again(number),
             }
         }
     }

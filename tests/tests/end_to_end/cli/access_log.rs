@@ -7,7 +7,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use proptest::prelude::*;
 use tollgate::access_log::{
-    AccessLog, BadLine, BadReason, KEPT_BAD_LINES, LogLine, MAX_LINE_BYTES, ReadError, Tally,
+    AccessLog, BadLine, BadReason, KEPT_BAD_LINES, LineCounts, LogLine, MAX_LINE_BYTES, ReadError,
 };
 
 /// The log that the repository ships.
@@ -23,7 +23,7 @@ fn gzip(text: &[u8]) -> Vec<u8> {
 }
 
 /// Every request as one line of words, and the tally.
-fn read(source: &[u8]) -> (Vec<String>, Tally) {
+fn read(source: &[u8]) -> (Vec<String>, LineCounts) {
     let mut log = AccessLog::open(source).unwrap();
     let mut lines = Vec::new();
     while let Some(line) = log.next_line().unwrap() {
@@ -300,7 +300,7 @@ fn an_empty_log_has_no_lines() {
     for source in [Vec::new(), gzip(b"")] {
         let (lines, tally) = read(&source);
         assert!(lines.is_empty());
-        assert_eq!(tally, Tally::default());
+        assert_eq!(tally, LineCounts::default());
     }
 }
 

@@ -1,8 +1,8 @@
 //! Tests each log format with lines that follow its maker's description.
 
 use proptest::prelude::*;
-use tollgate::logs::field::{Field, FieldKey};
-use tollgate::logs::parser::{AccessLog, BadReason, Entry};
+use tollgate::logs::field::{FieldKey, LogField};
+use tollgate::logs::parser::{AccessLog, BadReason, LogEntry};
 
 /// 9 June 2025, 08:30:15 UTC.
 const T: u64 = 1_749_457_815_000;
@@ -116,7 +116,7 @@ const SAMPLES: &[(&str, &str)] = &[
     ),
 ];
 
-fn describe(entry: &Entry<'_>) -> String {
+fn describe(entry: &LogEntry<'_>) -> String {
     let line = entry.line;
     assert_eq!(line.bytes, entry.response_bytes.unwrap_or(0));
     let after_ms = line.time_ms.wrapping_sub(T);
@@ -188,10 +188,13 @@ fn named_keys_replace_the_usual_ones() {
         read(line, &keys).0,
         ["+125ms 192.0.2.1 GET /a 0 user=42 took=31ms"]
     );
-    assert_eq!(read(line, &[]).1, [(1, BadReason::JsonField(Field::Time))]);
+    assert_eq!(
+        read(line, &[]).1,
+        [(1, BadReason::JsonField(LogField::Time))]
+    );
     assert_eq!(
         read(line, &keys[..4]).1,
-        [(1, BadReason::JsonField(Field::Path))]
+        [(1, BadReason::JsonField(LogField::Path))]
     );
     for wrong in ["user", "user=", "tenant=user"] {
         let error = wrong.parse::<FieldKey>().unwrap_err();
@@ -212,7 +215,11 @@ fn lines_without_a_request_are_named() {
             BadReason::CarriageReturn,
         ),
         (r#"{"time":"2025-06-09T08:30:15Z","#, 1, Json),
-        (r#"{"status":200,"path":"/a"}"#, 1, JsonField(Field::Time)),
+        (
+            r#"{"status":200,"path":"/a"}"#,
+            1,
+            JsonField(LogField::Time),
+        ),
         (
             r#"{"msec":"1749457815.125","request":"","status":"400"}"#,
             1,
@@ -256,7 +263,7 @@ fn lines_without_a_request_are_named() {
         (
             "#Fields: date time cs-method\n2025-06-09 08:30:15 GET",
             2,
-            MissingColumn(Field::Path),
+            MissingColumn(LogField::Path),
         ),
     ] {
         assert_eq!(

@@ -3,7 +3,7 @@
 //! It is a B-tree of two levels that holds only places, and asks the table to compare their keys. A
 //! `BTreeMap` would hold a second copy of each key, in nodes that are about half empty.
 
-use super::slab::Place;
+use super::slab::SlabIndex;
 
 /// The most places in one run. Inserting or removing a place moves the rest of its run.
 const RUN_PLACES_MAX: usize = 256;
@@ -21,12 +21,12 @@ impl Cursor {
 
 /// Places in the order of their keys.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Order {
+pub(super) struct KeyOrder {
     /// No run is empty.
-    runs: Vec<Vec<Place>>,
+    runs: Vec<Vec<SlabIndex>>,
 }
 
-impl Order {
+impl KeyOrder {
     pub(super) fn end(&self) -> Cursor {
         Cursor {
             run: self.runs.len(),
@@ -35,8 +35,8 @@ impl Order {
     }
 
     /// The position after all places for which `is_before` is true.
-    pub(super) fn seek(&self, is_before: impl Fn(Place) -> bool) -> Cursor {
-        let is_passed = |run: &Vec<Place>| run.last().is_some_and(|last| is_before(*last));
+    pub(super) fn seek(&self, is_before: impl Fn(SlabIndex) -> bool) -> Cursor {
+        let is_passed = |run: &Vec<SlabIndex>| run.last().is_some_and(|last| is_before(*last));
         let run = self.runs.partition_point(is_passed);
         let places = self.runs.get(run).map_or(&[][..], Vec::as_slice);
         let at = places.partition_point(|place| is_before(*place));
@@ -45,7 +45,7 @@ impl Order {
 
     /// Like [`Self::seek`], but never returns a position before `from`. Most ranges hold one record
     /// or none, so it looks at the next two places before it searches.
-    pub(super) fn seek_from(&self, from: Cursor, is_before: impl Fn(Place) -> bool) -> Cursor {
+    pub(super) fn seek_from(&self, from: Cursor, is_before: impl Fn(SlabIndex) -> bool) -> Cursor {
         let Some(run) = self.runs.get(from.run) else {
             return from;
         };
@@ -61,7 +61,7 @@ impl Order {
         &self,
         from: Cursor,
         to: Cursor,
-    ) -> impl DoubleEndedIterator<Item = Place> {
+    ) -> impl DoubleEndedIterator<Item = SlabIndex> {
         (from.run..self.runs.len().min(to.run + 1)).flat_map(move |number| {
             let run = &self.runs[number];
             let start = if number == from.run { from.at } else { 0 };
@@ -71,7 +71,7 @@ impl Order {
     }
 
     /// Inserts a place at a position that [`Self::seek`] has just returned.
-    pub(super) fn insert(&mut self, Cursor { run, at }: Cursor, place: Place) {
+    pub(super) fn insert(&mut self, Cursor { run, at }: Cursor, place: SlabIndex) {
         const HALF: usize = RUN_PLACES_MAX / 2;
         let Some(places) = self.runs.get_mut(run) else {
             // Keys often come in ascending order, and then leave only full runs behind.
@@ -93,7 +93,7 @@ impl Order {
     }
 
     /// Removes the place that follows a position.
-    pub(super) fn remove(&mut self, Cursor { run, at }: Cursor) -> Place {
+    pub(super) fn remove(&mut self, Cursor { run, at }: Cursor) -> SlabIndex {
         let places = &mut self.runs[run];
         let place = places.remove(at);
         if places.is_empty() {

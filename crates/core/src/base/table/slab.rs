@@ -4,7 +4,7 @@
 //! hold up `apply` and need twice the memory for a moment.
 
 /// The number of a record in a [`Slab`].
-pub(super) type Place = u32;
+pub(super) type SlabIndex = u32;
 
 /// How many records a page holds.
 const PAGE_RECORDS: usize = 1024;
@@ -15,7 +15,7 @@ pub(super) struct Slab<T> {
     /// Every page except the last is full.
     pages: Vec<Vec<Option<T>>>,
     /// The places whose value was removed.
-    free: Vec<Place>,
+    free: Vec<SlabIndex>,
 }
 
 impl<T> Slab<T> {
@@ -32,7 +32,7 @@ impl<T> Slab<T> {
         self.pages.len().saturating_sub(1) * PAGE_RECORDS + last
     }
 
-    pub(super) fn get(&self, place: Place) -> &T {
+    pub(super) fn get(&self, place: SlabIndex) -> &T {
         let at = place as usize;
         match &self.pages[at / PAGE_RECORDS][at % PAGE_RECORDS] {
             Some(value) => value,
@@ -40,24 +40,24 @@ impl<T> Slab<T> {
         }
     }
 
-    pub(super) fn get_mut(&mut self, place: Place) -> &mut T {
+    pub(super) fn get_mut(&mut self, place: SlabIndex) -> &mut T {
         match self.cell(place) {
             Some(value) => value,
             None => unreachable!("an index names only places that have a record"),
         }
     }
 
-    fn cell(&mut self, place: Place) -> &mut Option<T> {
+    fn cell(&mut self, place: SlabIndex) -> &mut Option<T> {
         let at = place as usize;
         &mut self.pages[at / PAGE_RECORDS][at % PAGE_RECORDS]
     }
 
-    pub(super) fn insert(&mut self, value: T) -> Place {
+    pub(super) fn insert(&mut self, value: T) -> SlabIndex {
         if let Some(place) = self.free.pop() {
             *self.cell(place) = Some(value);
             return place;
         }
-        let Ok(place) = Place::try_from(self.places()) else {
+        let Ok(place) = SlabIndex::try_from(self.places()) else {
             unreachable!("four billion records of one table do not fit into a node's memory");
         };
         match self.pages.last_mut() {
@@ -67,7 +67,7 @@ impl<T> Slab<T> {
         place
     }
 
-    pub(super) fn remove(&mut self, place: Place) -> Option<T> {
+    pub(super) fn remove(&mut self, place: SlabIndex) -> Option<T> {
         let value = self.cell(place).take()?;
         self.free.push(place);
         Some(value)

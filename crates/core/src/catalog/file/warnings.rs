@@ -3,8 +3,8 @@
 use super::field::Field;
 use super::{CatalogFile, LimitEntry};
 use crate::base::number;
-use crate::model::account::Window;
 use crate::model::rate::Rate;
+use crate::model::window::Window;
 
 impl CatalogFile {
     /// Describes each likely mistake in a file that is valid, with the path of its field.

@@ -1,25 +1,16 @@
-//! Applies the administrative changes of billing, and writes the audit entries of statements.
+//! Applies the administrative changes of billing: sealing, closing, corrections and settings.
 
-use super::audit;
-use crate::base::hex;
-use crate::ledger::Ledger;
+use super::AdminLayer;
+use crate::ledger::billing::audit::AuditedChange;
 use crate::ledger::billing::periods::BillingPeriod;
 use crate::ledger::billing::sealing::SEALED_AT_ONCE_MAX;
-use crate::ledger::billing::statement::{CORRECTIONS_PER_STATEMENT_MAX, Correction, Statement};
+use crate::ledger::billing::statement::{CORRECTIONS_PER_STATEMENT_MAX, Correction};
 use crate::ledger::billing::{GRACE_MS, RETENTION_DAYS, Settings};
 use crate::model::account::Name;
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply};
-use crate::protocol::audit::Action;
 use crate::protocol::billing::BillingChange;
-use serde_json::{Value, json};
-use std::sync::Arc;
-
-/// Who makes a change, and why.
-type Author<'a> = (&'a Name, &'a Arc<str>);
-
-/// The resource that a change concerns, with its value before and after.
-pub(super) type Described = (String, Option<Value>, Value);
+use serde_json::json;
 
 /// A change that is valid and would have an effect.
 enum Checked<'a> {
@@ -31,7 +22,7 @@ enum Checked<'a> {
 }
 
 pub(super) fn apply(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     change: &BillingChange,
 ) -> AdminReply {
@@ -69,15 +60,15 @@ pub(super) fn apply(
 
 /// What a change would do, for the person who approves it. Further usage does not alter this.
 pub(super) fn preview(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     command: &AdminCommand,
     change: &BillingChange,
-) -> Result<Described, AdminReply> {
+) -> Result<AuditedChange, AdminReply> {
     Ok(check(ledger, command, change)?.describe(ledger))
 }
 
 impl Checked<'_> {
-    fn describe(&self, ledger: &Ledger) -> Described {
+    fn describe(&self, ledger: &AdminLayer) -> AuditedChange {
         let status = |status| json!({ "status": status });
         match self {
             Self::Seal => ("billing/seal".to_owned(), None, status("sealed")),
@@ -102,7 +93,7 @@ impl Checked<'_> {
 
 /// Validates a change. The error is the reply to a change that is invalid or has no effect.
 fn check<'a>(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     command: &AdminCommand,
     change: &'a BillingChange,
 ) -> Result<Checked<'a>, AdminReply> {
@@ -145,7 +136,7 @@ fn check<'a>(
     }
 }
 
-fn unchanged(ledger: &Ledger) -> AdminReply {
+fn unchanged(ledger: &AdminLayer) -> AdminReply {
     let revision = ledger.catalog.revision();
     AdminReply::Unchanged { revision }
 }
@@ -160,14 +151,14 @@ fn no_period(license: &Name, period: &Name) -> AdminReply {
 
 /// True if the name is that of the license's last closed period or of an earlier one. Names sort by
 /// time, and the node has looked the statement up in the archive, which the ledger cannot read.
-fn is_closed(ledger: &Ledger, license: &Name, period: &Name) -> bool {
+fn is_closed(ledger: &AdminLayer, license: &Name, period: &Name) -> bool {
     let month = |name: &'_ Name| name.as_str().get(.."2027-01".len()).map(str::to_owned);
     let last = ledger.recently_closed(license).last();
     last.is_some_and(|last| month(period).is_some() && month(period) <= month(&last.name))
 }
 
 fn check_close<'a>(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     license: &'a Name,
     name: &Name,
 ) -> Result<Checked<'a>, AdminReply> {
@@ -187,7 +178,7 @@ fn check_close<'a>(
 }
 
 fn check_correction<'a>(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     license: &'a Name,
     new: Correction,
 ) -> Result<Checked<'a>, AdminReply> {
@@ -236,37 +227,4 @@ fn check_settings(settings: Settings) -> Result<Checked<'static>, AdminReply> {
         }
     }
     Ok(Checked::Settings(settings))
-}
-
-impl Ledger {
-    /// Puts the hash of a closed statement into the audit chain.
-    pub(in crate::ledger) fn audit_closing(&mut self, statement: &Statement, author: Author<'_>) {
-        let period = &statement.period;
-        let resource = format!("statement/{}/{}", statement.license, period.name);
-        let after = json!({
-            "hash": hex::encode(&statement.hash()), "start_ms": period.start, "end_ms": period.end,
-        });
-        self.audit_billing(author, (resource, None, after));
-    }
-
-    fn audit_billing(
-        &mut self,
-        (principal, reason): Author<'_>,
-        (resource, before, after): Described,
-    ) {
-        let action = match before {
-            Some(_) => Action::Update,
-            None => Action::Create,
-        };
-        let revision = self.catalog.revision();
-        self.state(audit::Statement {
-            principal,
-            reason,
-            action,
-            resource,
-            before,
-            after: Some(after),
-            revision,
-        });
-    }
 }

@@ -1,9 +1,9 @@
 //! Adds prepaid credits to a license.
 
-use super::audit::Statement;
+use super::AdminLayer;
 use crate::base::time::LedgerTime;
-use crate::ledger::Ledger;
-use crate::ledger::credits::{CREDITS_MAX, CREDITS_PER_CUSTOMER_MAX, Credit};
+use crate::ledger::accounts::credits::{CREDITS_MAX, CREDITS_PER_CUSTOMER_MAX, Credit};
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::catalog::{License, QUOTA_MAX};
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply};
@@ -14,7 +14,7 @@ use serde_json::json;
 /// The latest expiry: the first moment of the year 9999. Later times cannot be printed.
 const EXPIRY_MAX: LedgerTime = LedgerTime(253_370_764_800_000);
 
-pub(super) fn add(ledger: &mut Ledger, command: &AdminCommand, new: &NewCredit) -> AdminReply {
+pub(super) fn add(ledger: &mut AdminLayer, command: &AdminCommand, new: &NewCredit) -> AdminReply {
     let Some(license) = ledger.catalog.license(new.license.as_str()) else {
         return AdminReply::NotFound(format!("license {}", new.license).into());
     };
@@ -49,7 +49,7 @@ pub(super) fn add(ledger: &mut Ledger, command: &AdminCommand, new: &NewCredit) 
     let revision = ledger.catalog.next_revision(ledger.index());
     ledger.catalog.changed(revision.index, customers);
     let id = ledger.meta.audit_head.0.saturating_add(1);
-    ledger.state(Statement {
+    ledger.append_audit_entry(NewAuditEntry {
         principal: &command.principal,
         reason: &command.reason,
         action: Action::Create,
@@ -67,7 +67,7 @@ pub(super) fn add(ledger: &mut Ledger, command: &AdminCommand, new: &NewCredit) 
     }
 }
 
-fn problems(ledger: &Ledger, license: &License, credit: &Credit) -> Vec<Problem> {
+fn problems(ledger: &AdminLayer, license: &License, credit: &Credit) -> Vec<Problem> {
     let mut problems = Vec::new();
     if !(1..=QUOTA_MAX).contains(&credit.units) {
         let (expected, help) = (

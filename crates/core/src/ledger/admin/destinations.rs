@@ -1,12 +1,12 @@
 //! Creates, changes and deletes sinks and webhooks, and retries or discards their rejections.
 
-use super::audit::Statement;
+use super::AdminLayer;
 use super::upsert::next_revision;
 use crate::base::hex;
 use crate::base::tagged::Tagged;
 use crate::base::time::HOUR_MS;
-use crate::ledger::Ledger;
-use crate::ledger::delivery::{DESTINATIONS_MAX, Destination, Progress};
+use crate::ledger::tables::audit::NewAuditEntry;
+use crate::ledger::tables::delivery::{DESTINATIONS_MAX, Destination, Progress};
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::audit::Action;
@@ -29,7 +29,7 @@ struct Effect {
 }
 
 pub(super) fn apply(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     change: &DestinationChange,
 ) -> AdminReply {
@@ -92,7 +92,7 @@ pub(super) fn apply(
     let (revision, index) = (next_revision(ledger), ledger.index());
     let destinations = &mut ledger.deliveries.destinations;
     destinations.update(id, |destination| destination.changed = index);
-    ledger.state(Statement {
+    ledger.append_audit_entry(NewAuditEntry {
         principal: &command.principal,
         reason: &command.reason,
         action: effect.action,
@@ -107,7 +107,7 @@ pub(super) fn apply(
 }
 
 fn create(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     id: &DestinationId,
     new: Destination,
     from_oldest: bool,
@@ -139,7 +139,7 @@ fn create(
 
 /// A destination after an update, or `None` if the update changes nothing.
 fn updated(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     old: &Destination,
     settings: &Settings,
     secret: Option<&NewSecret>,
@@ -170,7 +170,12 @@ fn updated(
     Ok((new != *old).then_some(new))
 }
 
-fn update(ledger: &mut Ledger, id: &DestinationId, old: &Destination, new: Destination) -> Effect {
+fn update(
+    ledger: &mut AdminLayer,
+    id: &DestinationId,
+    old: &Destination,
+    new: Destination,
+) -> Effect {
     let effect = Effect {
         action: Action::Update,
         before: Some(shown(old)),
@@ -202,7 +207,7 @@ fn check(destination: &Destination) -> Result<(), Problem> {
     Ok(())
 }
 
-fn delete(ledger: &mut Ledger, id: &DestinationId, old: &Destination) -> Effect {
+fn delete(ledger: &mut AdminLayer, id: &DestinationId, old: &Destination) -> Effect {
     let mut before = shown(old);
     let progress = ledger.deliveries.progress.remove(id).unwrap_or_default();
     let pending = ledger.newest_item(id.kind).saturating_sub(progress.cursor);
@@ -226,7 +231,7 @@ fn delete(ledger: &mut Ledger, id: &DestinationId, old: &Destination) -> Effect 
 
 /// The numbers that were asked for, or those of all rejections.
 fn select(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     id: &DestinationId,
     numbers: Option<&BTreeSet<u64>>,
 ) -> Result<Vec<u64>, Problem> {
@@ -245,7 +250,7 @@ fn select(
     }
 }
 
-fn retry(ledger: &mut Ledger, id: &DestinationId, numbers: &[u64]) -> Option<Effect> {
+fn retry(ledger: &mut AdminLayer, id: &DestinationId, numbers: &[u64]) -> Option<Effect> {
     for number in numbers {
         let rejections = &mut ledger.deliveries.rejections;
         rejections.update(&(id.clone(), *number), |rejection| rejection.retry = true);
@@ -253,7 +258,7 @@ fn retry(ledger: &mut Ledger, id: &DestinationId, numbers: &[u64]) -> Option<Eff
     about_rejections("retried", numbers)
 }
 
-fn discard(ledger: &mut Ledger, id: &DestinationId, numbers: &[u64]) -> Option<Effect> {
+fn discard(ledger: &mut AdminLayer, id: &DestinationId, numbers: &[u64]) -> Option<Effect> {
     for number in numbers {
         ledger.deliveries.remove_rejection(id, *number);
     }

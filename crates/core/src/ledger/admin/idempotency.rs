@@ -4,14 +4,13 @@
 //! repeat the command under the same key. A delayed copy of a refused command can therefore still
 //! take effect, but only once. Older versions remember refusals.
 
-use super::judge;
+use super::{AdminLayer, judge};
 use crate::catalog::idempotency::{Holder, Remembered};
-use crate::ledger::Ledger;
 use crate::protocol::access::{AccessReply, ResourceKind};
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::version::CLUSTER_VERSION_4;
 
-impl Ledger {
+impl AdminLayer {
     /// True if a reply is remembered under the command's idempotency key. The command then gets that
     /// reply, whatever has changed since.
     #[must_use]
@@ -21,7 +20,7 @@ impl Ledger {
     }
 }
 
-pub(super) fn apply_once(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
+pub(super) fn apply_once(ledger: &mut AdminLayer, command: &AdminCommand) -> AdminReply {
     let Some(key) = &command.idempotency_key else {
         return judge(ledger, command);
     };
@@ -61,7 +60,7 @@ fn stays_refused(reply: &AdminReply) -> bool {
 }
 
 /// For whom or what a reply is kept, or `None` if it is not kept.
-fn holder_of(ledger: &Ledger, remembered: &Remembered) -> Option<Holder> {
+fn holder_of(ledger: &AdminLayer, remembered: &Remembered) -> Option<Holder> {
     match &remembered.reply {
         reply if reply.is_refusal() => return None,
         AdminReply::CreditAdded { credit, .. } if ledger.credits.records.contains(credit) => {
@@ -84,7 +83,7 @@ fn holder_of(ledger: &Ledger, remembered: &Remembered) -> Option<Holder> {
 }
 
 /// Puts the replies of an older cluster version under the rules of version 4.
-pub(super) fn assign_holders(ledger: &mut Ledger) {
+pub(super) fn assign_holders(ledger: &mut AdminLayer) {
     let replies = ledger.catalog.replies.iter();
     let holders: Vec<_> = replies
         .map(|(number, it)| (*number, holder_of(ledger, it)))

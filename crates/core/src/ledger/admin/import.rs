@@ -1,7 +1,6 @@
 //! Imports keys of another system, either all keys of a command or none.
 
-use super::upsert;
-use crate::ledger::Ledger;
+use super::{AdminLayer, upsert};
 use crate::model::account::Environment;
 use crate::model::catalog::{Key, Secret};
 use crate::model::identity::IdentityDigest;
@@ -13,7 +12,7 @@ use crate::protocol::credentials::ImportedKey;
 use std::collections::BTreeSet;
 
 pub(super) fn import(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     keys: &[ImportedKey],
 ) -> AdminReply {

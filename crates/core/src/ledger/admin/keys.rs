@@ -1,9 +1,8 @@
 //! Creates, revokes, suspends and rotates keys. The node that generated a secret puts only its HMAC
 //! into the command, or for a signing secret its ciphertext.
 
-use super::upsert;
+use super::{AdminLayer, upsert};
 use crate::base::time::LedgerTime;
-use crate::ledger::Ledger;
 use crate::model::account::Name;
 use crate::model::catalog::{Key, SECRETS_PER_KEY_MAX, Secret, SecretMac};
 use crate::model::key_details::{KeyDetails, KeyKind};
@@ -16,7 +15,7 @@ use crate::protocol::item::RestrictedKey;
 
 /// Validates the restrictions of a new key, and turns its lifetime into a time of expiry.
 fn new_terms(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     license: &Name,
     terms: &KeyTerms,
     lifetime_ms: Option<u64>,
@@ -38,7 +37,7 @@ fn new_terms(
 }
 
 pub(super) fn create_shared_secret(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     new: &SharedSecretKey,
 ) -> AdminReply {
@@ -58,7 +57,7 @@ pub(super) fn create_shared_secret(
 }
 
 pub(super) fn create_restricted(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     new: &RestrictedKey,
 ) -> AdminReply {
@@ -81,7 +80,7 @@ pub(super) fn create_restricted(
 }
 
 pub(super) fn create(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     key: Key,
     terms: KeyTerms,
@@ -110,7 +109,8 @@ pub(super) fn create(
         return AdminReply::Invalid(vec![Problem::new(field, found, "a new key", help)]);
     }
     let id = key.id.clone();
-    ledger.created.keys.note(&id, ledger.meta.index);
+    let index = ledger.index();
+    ledger.created.keys.note(&id, index);
     ledger.catalog.put_key_terms(&id, terms);
     let details = KeyDetails {
         kind,
@@ -120,7 +120,7 @@ pub(super) fn create(
     AdminReply::KeyCreated { revision, key: id }
 }
 
-pub(super) fn revoke(ledger: &mut Ledger, command: &AdminCommand, id: &Name) -> AdminReply {
+pub(super) fn revoke(ledger: &mut AdminLayer, command: &AdminCommand, id: &Name) -> AdminReply {
     let Some(key) = ledger.catalog.key(id.as_str()) else {
         return AdminReply::NotFound(format!("key {id}").into());
     };
@@ -145,7 +145,7 @@ pub(super) fn revoke(ledger: &mut Ledger, command: &AdminCommand, id: &Name) -> 
 }
 
 pub(super) fn set_suspended(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     id: &Name,
     suspended: bool,
@@ -202,7 +202,7 @@ fn instead_of_rotating(kind: &KeyKind) -> Option<&'static str> {
 }
 
 pub(super) fn rotate(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     id: &Name,
     mac: &SecretMac,

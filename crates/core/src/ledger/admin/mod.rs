@@ -1,23 +1,21 @@
-//! Applies admin commands, which change the catalog or correct a balance.
+//! The fourth layer of the ledger: admin commands, which change the catalog or correct a balance.
 //!
 //! Every command gets an [`AdminReply`] and takes effect completely or not at all. The checks run
-//! in this order: the command's form, a remembered reply for its idempotency key ([`replies`]), its
+//! in this order: the command's form, a remembered reply for its idempotency key ([`crate::catalog::idempotency`]), its
 //! base revision, and its contents. Each changed record appends an entry to the audit chain
 //! ([`crate::protocol::audit`]) in the same step. Files larger than one log entry go through
-//! [`staging`]. The admin API has checked the caller's role, and [`access`] holds back the changes
+//! [`crate::catalog::staging`]. The admin API has checked the caller's role, and [`access`] holds back the changes
 //! that need approval.
 //!
 //! Remembered replies are replicated state, including their text. Rewording a message in this
 //! module makes replicas of different builds diverge.
 
 pub mod access;
-mod audit;
 mod billing;
 mod credits;
 mod destinations;
 mod idempotency;
 mod import;
-mod incarnation;
 mod keys;
 mod seats;
 mod trial;
@@ -27,48 +25,60 @@ mod zones;
 
 pub use trial::Trial;
 
-pub use crate::protocol::item::{
-    ItemView, KeyView, LicenseView, PlanView, RestrictedKey, TaggedItem,
-};
-
-// These are defined in lower layers, and are also public API under this path.
-pub use crate::catalog::idempotency::{self as replies, REPLIES_MAX};
-pub use crate::catalog::staging::{self, STAGED_BYTES_MAX, UPLOAD_TTL_MS, UPLOADS_MAX};
-pub use crate::protocol::admin::{
-    AdminCommand, AdminReply, Census, Change, ITEMS_MAX, Item, PART_BYTES_MAX, PARTS_MAX,
-    REASON_BYTES_MAX, items_hash, malformed_reason, parts,
-};
-
-use crate::base::ids::{NodeId, Units};
-use crate::catalog::staging::{Part, PartKey};
-use crate::ledger::Ledger;
+use crate::base::ids::{Incarnation, NodeId, Units};
+use crate::catalog::staging::{Part, PartKey, STAGED_BYTES_MAX};
+use crate::ledger::billing::BillingLayer;
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::account::{AccountId, Name};
 use crate::model::catalog::{Key, LicenseStatus, Secret};
 use crate::model::key_details::KeyKind;
 use crate::model::problem::Problem;
 use crate::model::terms::KeyTerms;
+use crate::protocol::admin::{AdminCommand, AdminReply, Census, Change, Item, items_hash};
 use crate::protocol::audit::Action;
 use crate::protocol::credentials::KeyChange;
-use audit::Statement;
+use crate::protocol::item::LicenseView;
+use access::AccessTable;
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::ops::{Deref, DerefMut};
 
-impl Census {
-    /// A lower bound on the units of the account that no pool or cell holds. Returns `None` if the
-    /// census is outdated because the account has a new issuer.
-    ///
-    /// The result never grows during an epoch, because acquired units are held and every other
-    /// change lowers `out`. A write-off that a census rejects once is therefore always rejected by
-    /// it.
-    #[must_use]
-    pub fn stranded(&self, ledger: &Ledger, account: &AccountId) -> Option<Units> {
-        let row = ledger.account(account)?;
-        if ledger.route(account.slot()).epoch != self.epoch {
-            return None;
+/// The tokens and change requests of administrators, together with the [`BillingLayer`] and the
+/// layers below it, which their commands change.
+#[derive(Clone, Debug)]
+pub struct AdminLayer {
+    below: BillingLayer,
+    pub(super) access: AccessTable,
+}
+
+impl AdminLayer {
+    pub(super) fn new(incarnation: Incarnation) -> Self {
+        Self {
+            below: BillingLayer::new(incarnation),
+            access: access::table(),
         }
-        let acquired = row.acquired_under(self.epoch);
-        let since = acquired.checked_sub(self.acquired_total)?;
-        Some(row.out.saturating_sub(self.held.saturating_add(since)))
+    }
+
+    /// An empty ledger of the same moment, for a dry run. Its catalog still counts the records that
+    /// were left out.
+    fn bare_copy(&self) -> Self {
+        let mut copy = Self::new(self.incarnation());
+        copy.meta = self.meta.clone();
+        copy.catalog = self.catalog.bare_copy();
+        copy
+    }
+}
+
+impl Deref for AdminLayer {
+    type Target = BillingLayer;
+
+    fn deref(&self) -> &BillingLayer {
+        &self.below
+    }
+}
+
+impl DerefMut for AdminLayer {
+    fn deref_mut(&mut self) -> &mut BillingLayer {
+        &mut self.below
     }
 }
 
@@ -84,7 +94,7 @@ pub fn beyond_out(units: Units, out: Units) -> Option<Problem> {
     (!fits).then(|| Problem::new("units", units, expected, help))
 }
 
-pub(crate) fn apply(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
+pub(crate) fn apply(ledger: &mut AdminLayer, command: &AdminCommand) -> AdminReply {
     if let Some(why) = command.malformed() {
         return AdminReply::Malformed(why.into());
     }
@@ -105,7 +115,7 @@ pub(crate) fn apply(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
 }
 
 fn stage(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     upload: &Name,
     part: u32,
@@ -131,7 +141,7 @@ fn stage(
     }
 }
 
-fn judge(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
+fn judge(ledger: &mut AdminLayer, command: &AdminCommand) -> AdminReply {
     let current = ledger.catalog.revision();
     if let Some(expected) = command.base_revision.filter(|base| *base != current) {
         return AdminReply::Conflict { expected, current };
@@ -140,7 +150,7 @@ fn judge(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
 }
 
 /// Makes a change that needs no approval, or that has got it.
-fn execute(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
+fn execute(ledger: &mut AdminLayer, command: &AdminCommand) -> AdminReply {
     match &command.change {
         Change::Access(change) => access::apply(ledger, command, change),
         Change::Apply { items } => upsert::apply(ledger, command, items),
@@ -219,14 +229,14 @@ fn execute(ledger: &mut Ledger, command: &AdminCommand) -> AdminReply {
 }
 
 fn state_node(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     action: Action,
     node: NodeId,
     (before, after): (Option<Value>, Option<Value>),
 ) -> AdminReply {
     let revision = ledger.catalog.revision();
-    ledger.state(Statement {
+    ledger.append_audit_entry(NewAuditEntry {
         principal: &command.principal,
         reason: &command.reason,
         action,
@@ -242,7 +252,7 @@ fn state_node(
 }
 
 fn set_node_drained(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     node: NodeId,
     drained: bool,
@@ -260,7 +270,7 @@ fn set_node_drained(
 }
 
 fn commit(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     upload: &Name,
     parts: u32,
@@ -293,7 +303,7 @@ fn commit(
 }
 
 fn set_license_status(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     id: &Name,
     status: LicenseStatus,
@@ -316,7 +326,7 @@ fn set_license_status(
 }
 
 fn write_off(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     account: &AccountId,
     units: Units,
@@ -334,49 +344,5 @@ fn write_off(
         let out = before.out;
         return AdminReply::Held { out, stranded };
     }
-    free(
-        ledger,
-        (&command.principal, &command.reason),
-        account,
-        units,
-    )
-}
-
-/// Writes off the lost units of a limit with `after_crash = "refund"`.
-pub(super) fn refund(ledger: &mut Ledger, account: &AccountId, units: Units) {
-    let Ok(principal) = Name::new("tollgate") else {
-        unreachable!("this is a valid name");
-    };
-    let reason = "the units were lost in a crash, and the limit refunds them".into();
-    free(ledger, (&principal, &reason), account, units);
-}
-
-/// Frees outstanding units, with an audit entry that says who did it and why.
-fn free(
-    ledger: &mut Ledger,
-    (principal, reason): (&Name, &Arc<str>),
-    account: &AccountId,
-    units: Units,
-) -> AdminReply {
-    let before = ledger.account(account).copied().unwrap_or_default();
-    let freed = ledger.write_off(account, units).unwrap_or_default();
-    let after = ledger.account(account).copied().unwrap_or_default();
-    let revision = ledger.catalog.revision();
-    ledger.state(Statement {
-        principal,
-        reason,
-        action: Action::WriteOff,
-        resource: format!("account/{account}"),
-        before: Some(json!({ "out": before.out, "written_off": before.written_off })),
-        after: Some(json!({
-            "out": after.out,
-            "written_off": after.written_off,
-            "admitted_beyond_limit_at_most": freed,
-        })),
-        revision,
-    });
-    AdminReply::WrittenOff {
-        freed,
-        out: after.out,
-    }
+    ledger.write_off_with_audit((&command.principal, &command.reason), account, units)
 }

@@ -1,16 +1,16 @@
 //! Assigns and releases seats for an administrator.
 
-use super::audit::Statement;
+use super::AdminLayer;
 use super::upsert::next_revision;
-use crate::ledger::Ledger;
-use crate::ledger::seats::Seat;
+use crate::ledger::tables::audit::NewAuditEntry;
+use crate::ledger::tables::seats::Seat;
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::audit::Action;
 use crate::protocol::seats::SeatId;
 use serde_json::json;
 
-pub(super) fn assign(ledger: &mut Ledger, command: &AdminCommand, id: &SeatId) -> AdminReply {
+pub(super) fn assign(ledger: &mut AdminLayer, command: &AdminCommand, id: &SeatId) -> AdminReply {
     let license = &id.license;
     if ledger.catalog.license(license.as_str()).is_none() {
         return AdminReply::NotFound(format!("license {license}").into());
@@ -46,7 +46,7 @@ pub(super) fn assign(ledger: &mut Ledger, command: &AdminCommand, id: &SeatId) -
     write(ledger, command, action, id, Some(seat))
 }
 
-pub(super) fn release(ledger: &mut Ledger, command: &AdminCommand, id: &SeatId) -> AdminReply {
+pub(super) fn release(ledger: &mut AdminLayer, command: &AdminCommand, id: &SeatId) -> AdminReply {
     match ledger.seat(id) {
         Some(_) => write(ledger, command, Action::Remove, id, None),
         None => AdminReply::NotFound(format!("seat {id}").into()),
@@ -55,7 +55,7 @@ pub(super) fn release(ledger: &mut Ledger, command: &AdminCommand, id: &SeatId) 
 
 /// Changes a seat. The catalog's revision moves, so that edges look at the customer's seats again.
 fn write(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     action: Action,
     id: &SeatId,
@@ -63,7 +63,7 @@ fn write(
 ) -> AdminReply {
     let revision = next_revision(ledger);
     let before = ledger.seat(id);
-    ledger.state(Statement {
+    ledger.append_audit_entry(NewAuditEntry {
         principal: &command.principal,
         reason: &command.reason,
         action,

@@ -4,9 +4,8 @@
 //! steps, so that the ledger is never held for long, and it detects when the catalog changes
 //! between steps. It then runs the same code as a real apply on the copy.
 
-use super::upsert;
+use super::{AdminLayer, upsert};
 use crate::base::ids::Revision;
-use crate::ledger::Ledger;
 use crate::model::account::Name;
 use crate::protocol::admin::{AdminCommand, AdminReply, Change, Item, malformed_reason};
 use crate::protocol::audit::AuditEntry;
@@ -15,13 +14,13 @@ use std::sync::Arc;
 /// A dry run of a catalog file on a partial copy of the catalog.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    copy: Ledger,
+    copy: AdminLayer,
 }
 
 impl Trial {
     /// A trial against the catalog as it stands.
     #[must_use]
-    pub fn new(ledger: &Ledger) -> Self {
+    pub fn new(ledger: &AdminLayer) -> Self {
         Self {
             copy: ledger.bare_copy(),
         }
@@ -54,7 +53,7 @@ impl Trial {
     /// Copies what some records of the file name; `false` when the catalog changed since the trial
     /// began: begin anew.
     #[must_use]
-    pub fn copy_named(&mut self, ledger: &Ledger, items: &[Item]) -> bool {
+    pub fn copy_named(&mut self, ledger: &AdminLayer, items: &[Item]) -> bool {
         if ledger.catalog.revision() != self.revision() {
             return false;
         }
@@ -102,7 +101,7 @@ impl Trial {
             change: Change::Apply { items: Vec::new() },
         };
         let (index, time) = (self.copy.index().saturating_add(1), self.copy.time());
-        self.copy.begin(index, time);
+        self.copy.advance(index, time);
         if !earlier.is_empty() {
             let reply = upsert::apply(&mut self.copy, &command, earlier);
             if !matches!(

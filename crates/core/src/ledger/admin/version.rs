@@ -1,21 +1,15 @@
 //! Raises the cluster version, and rejects changes that need a higher one.
 
-use super::audit::Statement;
+use super::AdminLayer;
 use crate::base::ids::Boot;
-use crate::ledger::Ledger;
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply, Change};
 use crate::protocol::audit::Action;
 use crate::protocol::version::{CLUSTER_VERSION_3, CLUSTER_VERSION_4};
 use serde_json::json;
 
-impl Ledger {
-    /// The cluster version in force.
-    #[must_use]
-    pub fn cluster_version(&self) -> u32 {
-        self.meta.cluster_version
-    }
-
+impl AdminLayer {
     /// True until the first node names its pepper or gets a boot number. Until then the cluster has
     /// served nobody, and its founders choose the version at which it starts.
     #[must_use]
@@ -43,7 +37,7 @@ impl Ledger {
 
 /// The proposer has checked that every member supports `to`. The version at which a new cluster
 /// starts is no administrator's change, so it gets no audit entry.
-pub(super) fn raise(ledger: &mut Ledger, command: &AdminCommand, to: u32) -> AdminReply {
+pub(super) fn raise(ledger: &mut AdminLayer, command: &AdminCommand, to: u32) -> AdminReply {
     let (from, revision) = (ledger.cluster_version(), ledger.catalog.revision());
     if to <= from {
         return AdminReply::Unchanged { revision };
@@ -57,7 +51,7 @@ pub(super) fn raise(ledger: &mut Ledger, command: &AdminCommand, to: u32) -> Adm
         super::idempotency::assign_holders(ledger);
     }
     if !ledger.is_unused() {
-        ledger.state(Statement {
+        ledger.append_audit_entry(NewAuditEntry {
             principal: &command.principal,
             reason: &command.reason,
             action: Action::Update,

@@ -3,8 +3,8 @@
 //! The node that receives a file looks its zones up in its own database, which may be newer or older
 //! than the one that the stored rules came from. That difference must never begin windows anew.
 
-use crate::ledger::Ledger;
-use crate::ledger::windows::EARLY_MS;
+use super::AdminLayer;
+use crate::ledger::accounts::windows::EARLY_MS;
 use crate::model::calendar::Zone;
 use crate::protocol::admin::Item;
 use crate::protocol::calendars::complete_zones;
@@ -12,7 +12,7 @@ use crate::protocol::item::ItemView;
 use crate::protocol::version::CLUSTER_VERSION_2;
 use std::borrow::Cow;
 
-impl Ledger {
+impl AdminLayer {
     /// Chooses the rules to propose for the time zones of validated items. A node calls this on a
     /// current replica before it proposes the items or tries them in a dry run.
     ///

@@ -1,14 +1,13 @@
 //! The archive: a numbered, append-only log of usage records and closed statements.
 //!
 //! The ledger hands each new entry to the store as a record and then forgets it, and
-//! [`Ledger::restore`] skips these records. The archive therefore travels in checkpoints and
-//! snapshots without staying in memory. Nothing in [`Ledger::apply`] may read an entry.
+//! `Ledger::restore` skips these records. The archive therefore travels in checkpoints and
+//! snapshots without staying in memory. Nothing in `Ledger::apply` may read an entry.
 
 use super::sealing::UsageRecord;
 use super::statement::{Line, Statement};
-use super::{DAY_MS, Head};
+use super::{BillingLayer, DAY_MS, Head};
 use crate::base::time::LedgerTime;
-use crate::ledger::Ledger;
 use crate::protocol::delivery::DestinationKind;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -36,14 +35,14 @@ pub enum ArchiveEntry {
 
 /// What the store has been told about the archive. This is not replicated state.
 #[derive(Clone, Debug)]
-pub(super) struct Handover {
+pub(super) struct StoreProgress {
     /// The entries that may not be on disk yet.
     pub(super) recent: BTreeMap<u64, ArchiveEntry>,
     oldest: u64,
     newest: u64,
 }
 
-impl Handover {
+impl StoreProgress {
     /// The handover of a store that has the whole archive of this head.
     pub(super) fn at(head: &Head) -> Self {
         Self {
@@ -71,7 +70,7 @@ pub(super) fn sha256(prefix: &[u8], value: &impl Serialize) -> [u8; 32] {
     hash.finalize().into()
 }
 
-impl Ledger {
+impl BillingLayer {
     /// The number of the archive's newest entry, or 0 before the first.
     #[must_use]
     pub fn archive_newest(&self) -> u64 {
@@ -121,7 +120,7 @@ impl Ledger {
         if entries.is_empty() {
             return;
         }
-        let (billing, today) = (&mut self.billing, self.meta.time.0 / DAY_MS);
+        let (billing, today) = (&mut self.billing, self.below.meta.time.0 / DAY_MS);
         let (mut newest, mut hash) = (billing.head().newest, billing.head().hash);
         if !billing.days.contains(&today) {
             billing.days.put(today, newest.saturating_add(1));

@@ -1,31 +1,36 @@
-//! Billing: usage records, statements and the archive that keeps them. It needs cluster version 3.
+//! The third layer of the ledger: usage records, statements and the archive that keeps them. It
+//! needs cluster version 3.
 //!
-//! Each line of a report is counted twice, and `tollgate usage reconcile` compares the two counts:
+//! Start with `reports`, where every report enters. Each of its usage lines is counted twice, and
+//! `tollgate usage reconcile` compares the two counts:
 //!
 //! * [`sealing`] adds it to a sum for its key and hour, which becomes an immutable usage record.
 //! * [`periods`] finds the open period that bills it, and adds it to that period's total.
 //!
 //! [`split`] divides a total into included units, credits, grace and overage, and [`statement`]
 //! closes a period. Records and closed statements go to the [`archive`], which is not kept in
-//! memory. [`stored`] converts the tables for storage.
+//! memory. [`stored`] converts the tables for storage. The changes that administrators make are
+//! validated one layer up, in `ledger/admin/billing.rs`.
 //!
 //! **Invariant I24**: every live unit is on exactly one statement and in exactly one usage record,
 //! and the four parts of a meter add up to its units.
 
 pub mod archive;
+pub(super) mod audit;
+mod deliveries;
 pub mod periods;
+mod reports;
 pub mod sealing;
 pub mod split;
 pub mod statement;
 pub mod stored;
 
-use super::Ledger;
-use crate::base::ids::Units;
+use super::accounts::AccountLayer;
+use crate::base::ids::{Incarnation, Units};
 use crate::base::table::Table;
 use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::{HOUR_MS, LedgerTime};
-use crate::model::account::{Environment, Name};
-use crate::protocol::command::UsageLine;
+use crate::model::account::Name;
 use crate::protocol::version::CLUSTER_VERSION_3;
 use periods::{BillingPeriod, ClosedPeriods, PeriodKey, TotalKey};
 use sealing::{SEALED_AT_ONCE_MAX, UnsealedKey};
@@ -33,7 +38,7 @@ use serde::{Deserialize, Serialize};
 use split::{QuotaUse, Unassigned, UnassignedKey};
 use statement::Correction;
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
+use std::ops::{Deref, DerefMut, RangeInclusive};
 
 const DAY_MS: u64 = 24 * HOUR_MS;
 
@@ -96,7 +101,7 @@ static FIRST_HEAD: Head = Head {
 
 /// The tables of billing.
 #[derive(Clone, Debug)]
-pub(super) struct Billing {
+pub(super) struct BillingTables {
     /// At most one.
     head: Table<(), Tagged<Head>>,
     /// The number of the first entry that the archive got on each day since 1970.
@@ -112,10 +117,10 @@ pub(super) struct Billing {
     corrections: Table<(PeriodKey, u64), Tagged<Correction>>,
     /// The open periods in the order of their ends.
     by_end: BTreeSet<(LedgerTime, PeriodKey)>,
-    handover: archive::Handover,
+    handover: archive::StoreProgress,
 }
 
-impl Billing {
+impl BillingTables {
     pub(super) fn new() -> Self {
         Self {
             head: Table::new(100),
@@ -128,7 +133,7 @@ impl Billing {
             unsealed: Table::new(107),
             corrections: Table::new(108),
             by_end: BTreeSet::new(),
-            handover: archive::Handover::at(&FIRST_HEAD),
+            handover: archive::StoreProgress::at(&FIRST_HEAD),
         }
     }
 
@@ -143,7 +148,35 @@ impl Billing {
     }
 }
 
-impl Ledger {
+/// The tables of billing, together with the [`AccountLayer`] that they build on.
+#[derive(Clone, Debug)]
+pub struct BillingLayer {
+    below: AccountLayer,
+    pub(super) billing: BillingTables,
+}
+
+impl Deref for BillingLayer {
+    type Target = AccountLayer;
+
+    fn deref(&self) -> &AccountLayer {
+        &self.below
+    }
+}
+
+impl DerefMut for BillingLayer {
+    fn deref_mut(&mut self) -> &mut AccountLayer {
+        &mut self.below
+    }
+}
+
+impl BillingLayer {
+    pub(super) fn new(incarnation: Incarnation) -> Self {
+        Self {
+            below: AccountLayer::new(incarnation),
+            billing: BillingTables::new(),
+        }
+    }
+
     /// The settings of billing.
     #[must_use]
     pub fn billing_settings(&self) -> Settings {
@@ -152,24 +185,6 @@ impl Ledger {
 
     fn has_billing(&self) -> bool {
         self.cluster_version() >= CLUSTER_VERSION_3
-    }
-
-    /// Books a line of a report that the catalog knows.
-    pub(super) fn bill_usage(&mut self, line: &UsageLine, happened: LedgerTime) {
-        if !self.has_billing() || line.units == 0 {
-            return;
-        }
-        let happened = happened.min(self.meta.time);
-        let booking = match line.environment {
-            Environment::Live => self.book(&line.license, happened),
-            Environment::Test => None,
-        };
-        if let Some(booking) = &booking {
-            let key = booking.total_key(&line.meter);
-            add_units(&mut self.billing.totals, &key, line.units);
-            self.assign_to_line(&key, line.units, happened);
-        }
-        self.add_unsealed(line, happened, booking);
     }
 
     /// Notes that the cluster has just reached version 3. The usage that it has recorded so far has
@@ -221,7 +236,7 @@ impl Ledger {
             || self.archive_keep_from() > self.archive_oldest()
     }
 
-    /// The first hour from which the archive has a record of all usage that [`super::usage`] counts.
+    /// The first hour from which the archive has a record of all usage that [`super::accounts::usage`] counts.
     #[must_use]
     pub fn first_comparable_hour(&self) -> u64 {
         let kept = self.usage_kept();

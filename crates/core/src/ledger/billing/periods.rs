@@ -6,13 +6,13 @@
 //! statement. So is usage of a period whose grace time ended before anything opened it, because an
 //! invoice run would not see a statement that appears after that.
 
-use super::{Billing, DAY_MS};
+use super::{BillingLayer, BillingTables, DAY_MS};
 use crate::base::ids::Units;
 use crate::base::tagged::Tagged;
 use crate::base::time::{HOUR_MS, LedgerTime};
-use crate::ledger::Ledger;
-use crate::ledger::period::Period;
-use crate::model::account::{Name, Window};
+use crate::ledger::accounts::period::Period;
+use crate::model::account::Name;
+use crate::model::window::Window;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -98,7 +98,7 @@ impl Booking {
     }
 }
 
-impl Billing {
+impl BillingTables {
     pub(super) fn put_open(&mut self, key: PeriodKey, period: BillingPeriod) {
         self.by_end.insert((period.end, key.clone()));
         self.open.put(key, Tagged(period));
@@ -120,7 +120,7 @@ impl Billing {
     }
 }
 
-impl Ledger {
+impl BillingLayer {
     /// The open periods of a license, oldest first.
     pub fn open_periods<'a>(
         &'a self,

@@ -3,15 +3,14 @@
 //! Sums belong to a [`Round`]. A new round begins with each hour and whenever an administrator
 //! seals, or when a close leaves sums unsealed. The sums of earlier rounds never change again.
 
-use super::add_units;
 use super::archive::{ArchiveEntry, sha256};
 use super::periods::Booking;
+use super::{BillingLayer, add_units};
 use crate::base::digest::hash64;
 use crate::base::hex;
 use crate::base::ids::Units;
 use crate::base::tagged::is_default;
 use crate::base::time::{HOUR_MS, LedgerTime};
-use crate::ledger::Ledger;
 use crate::model::account::{Environment, Name};
 use crate::protocol::command::UsageLine;
 use serde::{Deserialize, Serialize};
@@ -101,7 +100,7 @@ pub struct UsageRecord {
     pub statement: Option<Name>,
 }
 
-impl Ledger {
+impl BillingLayer {
     fn round(&self) -> Round {
         let cluster = self.cluster_id().map(|entry| entry.id.0);
         Round {

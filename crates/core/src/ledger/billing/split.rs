@@ -1,6 +1,6 @@
 //! Divides the usage of a meter into included units, credits, grace and overage.
 //!
-//! [`crate::ledger::tally`] decides which units of a quota account are beyond the quota. It does not
+//! [`crate::ledger::accounts::tally`] decides which units of a quota account are beyond the quota. It does not
 //! know when they were used, nor by which license if the account is the customer's. The usage lines
 //! of a report know both, but can arrive in an earlier or a later report than the account's line.
 //!
@@ -9,14 +9,14 @@
 //! never takes more than its usage, and whatever it does not take is included.
 
 use super::periods::{BillingPeriod, TotalKey};
-use super::{Billing, DAY_MS};
+use super::{BillingLayer, BillingTables, DAY_MS};
 use crate::base::ids::Units;
 use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::LedgerTime;
-use crate::ledger::Ledger;
-use crate::ledger::accounts::Row;
-use crate::model::account::{AccountId, Environment, Name, Window};
+use crate::ledger::accounts::tally::BeyondQuota;
+use crate::model::account::{AccountId, Environment, Name};
 use crate::model::catalog::{License, Overage};
+use crate::model::window::Window;
 use crate::protocol::report_date::QUARTER_MS;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -139,7 +139,7 @@ struct Taker<'a> {
 }
 
 /// A quota's count, and where in its plan it can have counted.
-struct Reach<'a> {
+struct QuotaReach<'a> {
     units: Units,
     /// Its routes, or `None` if it applies to all.
     routes: Option<&'a BTreeSet<Name>>,
@@ -148,7 +148,7 @@ struct Reach<'a> {
     versions: BTreeSet<u32>,
 }
 
-impl Reach<'_> {
+impl QuotaReach<'_> {
     /// True if no unit can have counted in both quotas.
     fn is_apart_from(&self, other: &Self) -> bool {
         let are_known = !self.versions.is_empty() && !other.versions.is_empty();
@@ -160,11 +160,11 @@ impl Reach<'_> {
 
 /// Begins with each quota in turn, adds the others that are apart from all chosen ones, largest
 /// first, and returns the largest of these sums.
-fn largest_sum(mut quotas: Vec<Reach<'_>>) -> Units {
+fn largest_sum(mut quotas: Vec<QuotaReach<'_>>) -> Units {
     quotas.sort_by_key(|quota| Reverse(quota.units));
-    let row = |one: &Reach<'_>| quotas.iter().map(|it| one.is_apart_from(it)).collect();
+    let row = |one: &QuotaReach<'_>| quotas.iter().map(|it| one.is_apart_from(it)).collect();
     let apart: Vec<Vec<bool>> = quotas.iter().map(row).collect();
-    let sum_from = |(first, row): (&Reach<'_>, &Vec<bool>)| {
+    let sum_from = |(first, row): (&QuotaReach<'_>, &Vec<bool>)| {
         // No quota is apart from itself, so none is added twice.
         let (mut sum, mut allowed) = (first.units, row.clone());
         for (at, (quota, row)) in quotas.iter().zip(&apart).enumerate() {
@@ -180,7 +180,7 @@ fn largest_sum(mut quotas: Vec<Reach<'_>>) -> Units {
     quotas.iter().zip(&apart).map(sum_from).max().unwrap_or(0)
 }
 
-impl Billing {
+impl BillingTables {
     pub(super) fn keep_remainders(&mut self, remainders: Remainders) {
         for (key, beyond) in remainders {
             if beyond.total() == 0 {
@@ -217,15 +217,9 @@ impl Billing {
     }
 }
 
-impl Ledger {
-    /// Notes that newly settled units of an account were beyond its quota. Credits paid for
-    /// `credits` of them, and `rest` are overage of this kind.
-    pub(in crate::ledger) fn note_beyond_quota(
-        &mut self,
-        (account, row): (&AccountId, &Row),
-        credits: Units,
-        (kind, rest): (Overage, Units),
-    ) {
+impl BillingLayer {
+    /// Notes that newly settled units of an account were beyond its quota.
+    pub(super) fn note_beyond_quota(&mut self, account: &AccountId, units: BeyondQuota) {
         let parts = account.parts();
         if !self.has_billing() || parts.environment != Environment::Live {
             return;
@@ -237,7 +231,7 @@ impl Ledger {
             return;
         };
         // Reports date their usage to a quarter of an hour, so the window is rounded outwards.
-        let end = row.ends_at.0.checked_next_multiple_of(QUARTER_MS);
+        let end = units.window_end.0.checked_next_multiple_of(QUARTER_MS);
         let key = UnassignedKey {
             customer: customer.id.clone(),
             license: license.cloned(),
@@ -253,12 +247,12 @@ impl Ledger {
             since: self.meta.time,
             beyond: Beyond::default(),
         });
-        let (overage, grace) = match kind {
-            Overage::Bill => (rest, 0),
-            Overage::Reject | Overage::Grace | Overage::Throttle => (0, rest),
+        let (overage, grace) = match units.overage {
+            Overage::Bill => (units.uncovered, 0),
+            Overage::Reject | Overage::Grace | Overage::Throttle => (0, units.uncovered),
         };
         let mut new = Beyond {
-            credits,
+            credits: units.credits,
             overage,
             grace,
         };
@@ -359,7 +353,7 @@ impl Ledger {
         let plans: BTreeSet<&Name> = quotas.iter().map(|quota| &quota.plan).collect();
         let of_plan = |plan: &Name| {
             let own = quotas.iter().filter(|it| it.plan == *plan);
-            let reach = |it: &QuotaUse| Reach {
+            let reach = |it: &QuotaUse| QuotaReach {
                 units: pick(&it.beyond),
                 routes: self.catalog.routes_of_limit(plan, &it.limit),
                 versions: self.catalog.versions_with_limit(plan, &it.limit),

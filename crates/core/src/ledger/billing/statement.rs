@@ -1,11 +1,11 @@
 //! Builds the statement of a period, and closes it into the archive and the audit chain.
 
+use super::BillingLayer;
 use super::archive::{ArchiveEntry, sha256};
 use super::periods::{BillingPeriod, TotalKey};
 use super::split::{MeterUsage, Remainders};
 use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::LedgerTime;
-use crate::ledger::Ledger;
 use crate::model::account::Name;
 use crate::protocol::billing::Part;
 use serde::{Deserialize, Serialize};
@@ -120,7 +120,7 @@ pub struct Closing {
     pub audit_entry: u64,
 }
 
-impl Ledger {
+impl BillingLayer {
     /// The statement that a period which is not closed would get if it were closed now.
     #[must_use]
     pub fn draft(&self, license: &Name, period: &BillingPeriod) -> Option<Statement> {

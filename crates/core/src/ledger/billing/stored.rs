@@ -1,15 +1,14 @@
 //! Converts the tables of billing and the entries of the archive to and from stored records.
 
-use super::archive::{ArchiveEntry, Handover};
+use super::archive::{ArchiveEntry, StoreProgress};
 use super::periods::{BillingPeriod, ClosedPeriods, PeriodKey, TotalKey};
 use super::sealing::UnsealedKey;
 use super::split::{QuotaUse, Unassigned, UnassignedKey};
 use super::statement::Correction;
-use super::{Billing, Head};
+use super::{BillingTables, Head};
 use crate::base::ids::Units;
 use crate::base::table::Table;
 use crate::base::tagged::Tagged;
-use crate::ledger::records::{Record, RecordKey};
 use crate::model::account::Name;
 use serde::{Deserialize, Serialize};
 use std::hash::Hash;
@@ -65,18 +64,6 @@ pub enum BillingRecord {
     Correction(Correction),
 }
 
-impl From<BillingKey> for RecordKey {
-    fn from(key: BillingKey) -> Self {
-        Self::Billing(Box::new(key))
-    }
-}
-
-impl From<BillingRecord> for Record {
-    fn from(record: BillingRecord) -> Self {
-        Self::Billing(Box::new(Tagged(record)))
-    }
-}
-
 fn keys<K: Ord + Clone + Hash, V: Hash>(
     table: &Table<K, V>,
     name: fn(K) -> BillingKey,
@@ -91,7 +78,7 @@ fn dirty<K: Ord + Clone + Hash, V: Hash>(
     table.take_dirty().into_iter().map(name)
 }
 
-impl Billing {
+impl BillingTables {
     pub(in crate::ledger) fn digest(&self) -> u128 {
         [
             self.head.digest(),
@@ -108,7 +95,7 @@ impl Billing {
         .fold(0, u128::wrapping_add)
     }
 
-    pub(in crate::ledger) fn take_dirty(&mut self) -> impl Iterator<Item = RecordKey> {
+    pub(in crate::ledger) fn take_dirty(&mut self) -> impl Iterator<Item = BillingKey> {
         let head = self.head().clone();
         (self.handover.take_changed(&head).map(BillingKey::Archive))
             .chain(dirty(&mut self.head, |()| BillingKey::Head))
@@ -120,11 +107,10 @@ impl Billing {
             .chain(dirty(&mut self.unassigned, BillingKey::Unassigned))
             .chain(dirty(&mut self.unsealed, BillingKey::Unsealed))
             .chain(dirty(&mut self.corrections, BillingKey::Correction))
-            .map(RecordKey::from)
     }
 
     /// The record under a key. An entry of the archive is found only until the store has it.
-    pub(in crate::ledger) fn record(&self, key: &BillingKey) -> Option<Record> {
+    pub(in crate::ledger) fn record(&self, key: &BillingKey) -> Option<BillingRecord> {
         use {BillingKey as K, BillingRecord as R};
         let record = match key {
             K::Head => R::Head(self.head.get(&())?.0.clone()),
@@ -138,11 +124,11 @@ impl Billing {
             K::Unsealed(key) => R::Unsealed(*self.unsealed.get(key)?),
             K::Correction(key) => R::Correction(self.corrections.get(key)?.0.clone()),
         };
-        Some(record.into())
+        Some(record)
     }
 
     /// Every record except the entries of the archive.
-    pub(in crate::ledger) fn records(&self) -> impl Iterator<Item = (RecordKey, Record)> {
+    pub(in crate::ledger) fn records(&self) -> impl Iterator<Item = (BillingKey, BillingRecord)> {
         keys(&self.head, |()| BillingKey::Head)
             .chain(keys(&self.days, BillingKey::Day))
             .chain(keys(&self.closed, BillingKey::Closed))
@@ -152,7 +138,7 @@ impl Billing {
             .chain(keys(&self.unassigned, BillingKey::Unassigned))
             .chain(keys(&self.unsealed, BillingKey::Unsealed))
             .chain(keys(&self.corrections, BillingKey::Correction))
-            .filter_map(|key| self.record(&key).map(|record| (key.into(), record)))
+            .filter_map(|key| self.record(&key).map(|record| (key, record)))
     }
 
     /// Puts a stored record back. Returns false if it does not fit its key.
@@ -160,7 +146,7 @@ impl Billing {
         use {BillingKey as K, BillingRecord as R};
         match (key.clone(), record) {
             (K::Head, R::Head(head)) => {
-                self.handover = Handover::at(&head);
+                self.handover = StoreProgress::at(&head);
                 self.head.put((), Tagged(head));
             }
             (K::Archive(_), R::Archive(_)) => {}

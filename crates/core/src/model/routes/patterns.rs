@@ -60,7 +60,7 @@ impl Segment {
 }
 
 /// What a pattern leads to.
-struct Target {
+struct PatternTarget {
     route: usize,
     /// Of two patterns that match, the one with the lower segments is more specific.
     segments: Vec<Segment>,
@@ -83,12 +83,12 @@ pub(super) struct Match {
 pub(super) struct Patterns {
     leniency: Leniency,
     /// The patterns without `{*rest}`.
-    whole: matchit::Router<Target>,
+    whole: matchit::Router<PatternTarget>,
     /// The others, by what comes before `/{*rest}`. They are kept apart, because matchit does not
     /// allow a parameter and `{*rest}` in the same position.
-    prefixes: matchit::Router<Target>,
+    prefixes: matchit::Router<PatternTarget>,
     /// The pattern `/{*rest}`.
-    root: Option<Target>,
+    root: Option<PatternTarget>,
     /// The segments of the most specific pattern with `{*rest}`, if there is one.
     best_rest: Option<Vec<Segment>>,
     /// The most segments in `prefixes`.
@@ -124,7 +124,7 @@ impl Patterns {
             case: false,
             trailing_slash: false,
         };
-        let target = Target {
+        let target = PatternTarget {
             route,
             segments: key.split('/').skip(1).map(Segment::of).collect(),
             is_plain: strict.key(path)

@@ -32,14 +32,14 @@ pub struct Conflict {
     pub with: Name,
 }
 
-/// Indexes into [`Paths`].
+/// Indexes into [`MethodRoutes`].
 const STRICT: usize = 0;
 const LENIENT: usize = 3;
 
 /// The routes of one method, once for each leniency.
-struct Paths([Patterns; 4]);
+struct MethodRoutes([Patterns; 4]);
 
-impl Paths {
+impl MethodRoutes {
     /// `ranked` lists the routes that cover the method, each with how closely it names the method.
     /// Of two routes with the same path, the one with the lower rank wins.
     fn new(routes: &[Arc<Route>], mut ranked: Vec<(u8, usize)>) -> Result<Self, Conflict> {
@@ -113,9 +113,9 @@ impl Paths {
 /// `HEAD`, because frameworks serve it with the same handler.
 pub struct Router {
     routes: Vec<Arc<Route>>,
-    by_method: Vec<(&'static str, Paths)>,
+    by_method: Vec<(&'static str, MethodRoutes)>,
     /// The routes for `*`, which serve the methods that no route names.
-    any_method: Paths,
+    any_method: MethodRoutes,
 }
 
 impl Router {
@@ -138,7 +138,7 @@ impl Router {
                 let ranks = [names(method), method == "HEAD" && names("GET"), is_any];
                 Some(((0..).zip(ranks).find(|(_, covers)| *covers)?.0, index))
             });
-            Paths::new(&routes, ranked.collect())
+            MethodRoutes::new(&routes, ranked.collect())
         };
         let by_method = methods.into_iter().map(|name| Ok((name, paths(name)?)));
         Ok(Self {

@@ -22,7 +22,7 @@ pub(super) fn is_simple(path: &str) -> bool {
 }
 
 /// One way to read a path.
-pub(super) struct Reading {
+pub(super) struct PathReading {
     pub(super) path: String,
     /// True if this reading cleans up as much as any backend does, with `%2F` read either way.
     pub(super) is_normalized: bool,
@@ -33,7 +33,7 @@ pub(super) struct Reading {
 ///
 /// A path that starts with `//` has none either. A URL parser takes its first segment for a host,
 /// and the rest can be any endpoint, including one that has no route.
-pub(super) fn readings(path: &str) -> Option<Vec<Reading>> {
+pub(super) fn readings(path: &str) -> Option<Vec<PathReading>> {
     let decoded = decode(path, true)?;
     let is_doubled = decoded
         .as_bytes()
@@ -57,7 +57,7 @@ pub(super) fn readings(path: &str) -> Option<Vec<Reading>> {
         (true, decoded),
     ] {
         for (strips, merges) in [(false, false), (false, true), (true, false), (true, true)] {
-            readings.push(Reading {
+            readings.push(PathReading {
                 path: cleaned(&path, strips, merges),
                 is_normalized: is_decoded && strips && merges,
             });

@@ -1,4 +1,4 @@
-//! [`Clock`] converts between ledger time and the local time of one era of a zone.
+//! [`ZoneClock`] converts between ledger time and the local time of one era of a zone.
 
 use super::{DAY_MS, RULE_BYTES_MAX, ledger_time, parse_time, timestamp};
 use crate::base::time::{HOUR_MS, LedgerTime};
@@ -19,7 +19,7 @@ const LOCAL_HOURS: &str = "local-hours";
 
 /// A POSIX rule and the exceptions from it.
 #[derive(Clone, Debug)]
-pub(in crate::model) struct Clock {
+pub(in crate::model) struct ZoneClock {
     posix: Box<str>,
     /// `posix`, parsed.
     zone: TimeZone,
@@ -36,7 +36,7 @@ struct Exception {
     offset: Offset,
 }
 
-impl Clock {
+impl ZoneClock {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut words = text.split(' ').peekable();
         let posix = words.next().filter(|rule| rule.len() <= RULE_BYTES_MAX)?;
@@ -157,7 +157,7 @@ impl Clock {
     }
 }
 
-impl PartialEq for Clock {
+impl PartialEq for ZoneClock {
     fn eq(&self, other: &Self) -> bool {
         self.posix == other.posix
             && self.local_hours == other.local_hours
@@ -165,7 +165,7 @@ impl PartialEq for Clock {
     }
 }
 
-impl fmt::Display for Clock {
+impl fmt::Display for ZoneClock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.posix)?;
         if self.local_hours {

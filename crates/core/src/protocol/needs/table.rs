@@ -6,8 +6,8 @@
 
 use super::{CLUSTER_3, CLUSTER_4, EDGE_2, Needs, V1, V2, Versioned};
 use crate::base::tagged::{Tagged, is_default};
-use crate::model::account::{Environment, Per, Window};
-use crate::model::calendar::{Calendar, StatedCalendar, Zone, ZoneRule};
+use crate::model::account::{Environment, Per};
+use crate::model::calendar::{Calendar, StatedCalendar, Zone};
 use crate::model::catalog::{
     Allowance, LicenseStatus, Limit, OnSwitch, OnUnavailable, Overage, Pace, Quota,
 };
@@ -21,6 +21,8 @@ use crate::model::terms::{
     AfterCrash, Amount, CallerTerms, Feature, KeyTerms, LicenseTerms, LimitTerms, Meter, Override,
     PlanTerms, Seats,
 };
+use crate::model::window::Window;
+use crate::model::zone::ZoneRule;
 use crate::protocol::access::{AccessChange, AdminRole, NewToken, ResourceKind};
 use crate::protocol::admin::{Change, Item};
 use crate::protocol::billing::{BillingChange, Part};

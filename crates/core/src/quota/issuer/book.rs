@@ -1,6 +1,11 @@
 //! An issuer's bookkeeping for one account in one epoch: the units it acquired, and the edge boots
 //! it granted them to.
 //!
+//! A book has one *row* for each edge boot, which is an [`EdgeLease`]. An *opening* is the time
+//! during which an edge uses one lease number, and all totals of a row count from its start. A
+//! boot's *watermark* is the highest lease number whose row was dropped, and keeps late messages
+//! from opening that row again.
+//!
 //! **Invariant I2**: `acquired = available + Σ(granted − surrendered) + gone + returned`.
 //! [`Book::assert_balanced`] checks it after every change. The book counts only grants, and treats
 //! usage as a hint about demand. Dropping an edge's row moves its net units to `gone` and never
@@ -20,28 +25,29 @@ use crate::protocol::message::{HELD_PART, Held, LeaseLine};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A recall is given this long to bring something; so long is also the least pause between two.
+/// How long a recall waits for answers. It is also the shortest pause between two recalls.
 const RECALL_WAIT_MS: u64 = 300;
-/// Pause from a recall of an account to the next while nothing was granted in between.
+/// The pause between two recalls of an account if nothing was granted in between.
 const RECALL_PAUSE_MS: u64 = 1000;
-/// The pause doubles up to this while recalls bring nothing.
+/// The longest pause between two recalls. The pause doubles while recalls return no units.
 const RECALL_PAUSE_MS_MAX: u64 = 4000;
 
-/// Units wanted ahead of need are granted as long as the edge asked within this time.
-const WISH_MS: u64 = 2000;
+/// A request for units that no check is waiting for expires after this long.
+const REQUEST_TTL_MS: u64 = 2000;
 
 /// The units of one account that an issuer acquired, granted and returned in one epoch.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Book {
-    /// Units out under former epochs when the book was opened, less what came back of them.
+    /// The units that were outstanding under earlier epochs when the book was opened, minus those
+    /// that have been surrendered since.
     before: Units,
-    /// What boots may still hold of what their dropped openings were granted.
+    /// The units that each boot may still hold from openings whose rows were dropped.
     carried_by: BTreeMap<Boot, Units>,
-    /// Highest `acquired_total` the ledger answered under this epoch.
+    /// The highest `acquired_total` that the ledger has confirmed under this epoch.
     pub(super) acquired: Units,
-    /// A position under way: the total it asks for and when it was last proposed.
+    /// The `acquired_total` of an unanswered position, and when that was last proposed.
     pub(super) asked: Option<(Units, Mono)>,
-    /// Units returned under this epoch, as stated.
+    /// The units that this issuer has given back to the ledger under this epoch.
     pub(super) returned: Units,
     /// The part of `returned` that the ledger confirmed.
     pub(super) returned_known: Units,
@@ -51,47 +57,51 @@ pub(super) struct Book {
     pub(super) available: Units,
     /// All units that were granted under this epoch.
     pub(super) granted: Units,
-    /// Net of dropped rows; below 0 when they surrendered carried units.
+    /// The granted minus the surrendered units of dropped rows. It is negative if they surrendered
+    /// units of earlier epochs.
     pub(super) gone: i128,
-    pub(super) rows: BTreeMap<Boot, Row>,
-    /// Whose rows want more than they were granted: thousands of edges may share an account, and
-    /// few of them ask at a time.
+    pub(super) rows: BTreeMap<Boot, EdgeLease>,
+    /// The boots whose rows want more than they were granted. This index exists because thousands
+    /// of edges may share an account, and few of them ask at a time.
     wanting: BTreeSet<Boot>,
-    /// Demand of all rows, units per second: wide enough for whatever edges say.
+    /// The sum of all rows' demand in units per second. It is wide enough that no input overflows
+    /// it.
     demand: u128,
     pub(super) recall: RecallState,
-    /// Each boot's opening that ended last: what is handed in under it later still counts, and
-    /// units granted meanwhile come with a repeat of its last word.
+    /// The last opening that ended for each boot. Later surrenders under its number still count,
+    /// and a repeat of its closing request is told about any grant that the edge missed.
     closed: BTreeMap<Boot, Closed>,
-    /// When units last moved; an idle pool is returned.
+    /// When units last entered or left the pool. A pool that stays idle is returned.
     pub(super) moved_at: Mono,
-    /// When it is next looked after, if that is scheduled.
-    pub(super) care_at: Option<Mono>,
+    /// When the book is next due for maintenance, if that is scheduled.
+    pub(super) maintenance_at: Option<Mono>,
 }
 
 /// What was granted to one edge boot under one `lease_no`.
 #[derive(Clone, Debug)]
-pub(super) struct Row {
+pub(super) struct EdgeLease {
     pub(super) lease_no: LeaseNo,
     pub(super) carried: Units,
     pub(super) granted_total: Units,
     pub(super) surrendered_total: Units,
-    /// The part of `granted_total` that did not come back.
+    /// The part of `granted_total` that has not been surrendered.
     kept: Units,
     pub(super) want_total: Units,
     pub(super) need_total: Units,
     pub(super) demand: Units,
-    /// When its edge last asked: a wish without a waiting check fades after [`WISH_MS`].
+    /// When the edge last asked. Unless a check is waiting, its request expires after
+    /// [`REQUEST_TTL_MS`].
     pub(super) asked_at: Mono,
-    /// When the need that is not met yet was first heard of: the order of serving.
+    /// When the edge first said that a check is waiting. Rows are served in this order.
     pub(super) waiting_since: Option<Mono>,
-    /// Whether its grants were waited for once already: see [`Book::take_held`].
+    /// True if a recall has already been repeated because a grant had not reached this edge. See
+    /// [`Book::take_held`].
     awaited: bool,
 }
 
-/// Takes back up to `stated` units from where they may come: of an opening's own grants, then of
-/// what its boot carries from others, then of what was out before the book. Answers how many there
-/// were.
+/// Subtracts up to `stated` surrendered units from `sources`, in order, and returns how many it
+/// found. The sources are the opening's own grants, the units that its boot carries from other
+/// openings, and the units of earlier epochs.
 fn take_back<const N: usize>(stated: Units, sources: [&mut Units; N]) -> Units {
     let mut rest = stated;
     for source in sources {
@@ -102,26 +112,26 @@ fn take_back<const N: usize>(stated: Units, sources: [&mut Units; N]) -> Units {
     stated.saturating_sub(rest)
 }
 
-/// How much an edge had seen of what an opening was granted when it answered a recall.
+/// The part of an opening's grants that its edge had received when it answered a recall.
 fn seen(held: &Held, lease_no: LeaseNo, granted_total: Units) -> Units {
     match held.lease_no.cmp(&lease_no) {
         Ordering::Less => 0,
         Ordering::Equal => held.granted_seen,
-        // It has left that opening: what of it is still under way is never taken in after a census,
-        // and after a recall it is known from the next one.
+        // The edge has moved on to a later opening. After a census it accepts no more grants of
+        // this one, and after a recall the next recall finds them.
         Ordering::Greater => granted_total,
     }
 }
 
-impl Row {
-    /// The most that its edge can have, use that was settled included: the book does not know of
-    /// that.
+impl EdgeLease {
+    /// An upper bound on the units that the edge holds. It includes the units that the edge has
+    /// used, because the book does not track usage.
     pub(super) fn held_at_most(&self) -> Units {
         let had = self.carried.saturating_add(self.granted_total);
         had.saturating_sub(self.surrendered_total)
     }
 
-    /// What checks need beyond what was granted.
+    /// The units that waiting checks need beyond what was granted.
     pub(super) fn missing(&self) -> Units {
         self.need_total.saturating_sub(self.granted_total)
     }
@@ -139,38 +149,40 @@ impl Row {
     }
 }
 
-/// The recall of an account.
+/// The state of the recalls of one account.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecallState {
-    /// The newest one's number; 0 before the first.
+    /// The number of the latest recall, or 0 before the first.
     pub(super) number: u64,
-    /// The newest one until it ends: who has not answered, whether it brought units.
+    /// The latest recall, until all edges have answered or it has timed out.
     pub(super) open: Option<OpenRecall>,
-    /// When the newest went out.
+    /// When the latest recall was sent.
     sent_at: Option<Mono>,
-    /// The pause after one that brought nothing; doubles.
+    /// The pause before the next recall. It doubles after each recall that returns no units.
     pause_ms: u64,
     /// True if units were granted or reached their edge after the latest recall was sent, or if a
     /// new node was still missing an edge then. An edge may hold idle units, so no check may be
     /// refused before the next recall.
     missed_units: bool,
-    /// Whom the newest spared, and whether what that edge holds is known all the same: the one
-    /// before asked it, and nothing was granted since, nor had it units in hand then.
+    /// The edge that the latest recall skipped, and whether its holdings are known anyway. They are
+    /// known if the previous recall asked it, its running requests held no units then, and nothing
+    /// was granted since.
     spared: Option<(Boot, bool)>,
-    /// Who answered that it keeps more: requests under way have it in hand, and may give it back at
-    /// any time.
+    /// The edges that answered with more units than they may keep. Running requests hold those
+    /// units, and may release them at any time.
     in_hand: BTreeSet<Boot>,
-    /// Whether one comes as soon as its pause is over.
+    /// True if another recall will be sent as soon as the pause is over.
     pub(super) soon: bool,
 }
 
 impl RecallState {
-    /// Whether the answer to a waiting edge hangs on a recall.
+    /// True if a waiting edge must not be refused until a recall has ended.
     pub(super) fn decides(&self, waiting: Boot) -> bool {
         self.open.is_some() || (self.soon && self.has_news(waiting))
     }
 
-    /// Whether the next may go out, for an edge that waits.
+    /// True if the pause since the last recall is over, for a recall on behalf of this waiting
+    /// edge.
     pub(super) fn is_due(&self, now: Mono, waiting: Boot) -> bool {
         let pause_ms = if self.has_news(waiting) {
             RECALL_WAIT_MS
@@ -181,8 +193,8 @@ impl RecallState {
             .is_none_or(|sent_at| now.since_ms(sent_at) >= pause_ms)
     }
 
-    /// Whether one would tell an edge that waits more than the last did: units were granted since,
-    /// or it spared another edge, which may hold some idle.
+    /// True if a new recall could find units that the last one did not. That is so if units were
+    /// granted since, or if it skipped another edge, which may hold idle units.
     pub(super) fn has_news(&self, waiting: Boot) -> bool {
         planted!(spared_edge_never_asked, {
             return self.sent_at.is_none() || self.missed_units;
@@ -197,7 +209,7 @@ impl RecallState {
         self.missed_units = true;
     }
 
-    /// Recalls from these edges, all but the one that waits.
+    /// Starts a recall from the edges in `from`, which does not include the `waiting` edge.
     pub(super) fn begin(
         &mut self,
         now: Mono,
@@ -220,8 +232,8 @@ impl RecallState {
         });
     }
 
-    /// Ends the open one when all have answered or gone, or its time is over. Answers whether one
-    /// is open still.
+    /// Ends the running recall if every edge has answered or disconnected, or if it has timed out.
+    /// Returns true if a recall is still running.
     pub(super) fn end(&mut self, now: Mono, connected: &BTreeSet<Boot>) -> bool {
         let Some(recall) = &mut self.open else {
             return false;
@@ -243,14 +255,14 @@ impl RecallState {
 #[derive(Clone, Debug)]
 pub(super) struct OpenRecall {
     pub(super) unanswered: BTreeSet<Boot>,
-    /// What each may keep.
+    /// The number of units that each edge may keep.
     keep: Units,
     pub(super) brought: bool,
 }
 
-/// An opening that ended. A grant that crossed its edge's last word is surrendered under the same
-/// number, and nowhere else; so is what an edge held that slept for longer than silent rows are
-/// kept.
+/// The final totals of an opening that has ended. They are kept because the edge can still
+/// surrender units under that number: a grant that crossed its closing request, or what it held
+/// while it was silent for so long that its row was dropped.
 #[derive(Clone, Copy, Debug)]
 struct Closed {
     lease_no: LeaseNo,
@@ -260,25 +272,24 @@ struct Closed {
     awaited: bool,
 }
 
-/// What a line of a `Lease` met.
+/// How a line of a `Lease` relates to the row that the book has for its edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Opening {
-    /// The row stands (opened now or before).
+pub(super) enum LeaseMatch {
+    /// The line belongs to the current row, which it may just have opened.
     Row,
-    /// The row stands; what it is said to have surrendered cannot all have been its edge's, and
-    /// counts in part.
+    /// The line belongs to the current row, but surrenders more than its edge can have had. Only
+    /// the possible part counts.
     Overstated,
-    /// Below the row's number, or at or below the watermark with no row: opens nothing. If the edge
-    /// is still at that number it must draw a new one.
+    /// The lease number is older than the row's, or is not above the watermark. No row is opened,
+    /// and an edge that still uses this number must choose a new one.
     Stale,
-    /// An opening that had ended before, on this word or by its edge's silence: what it was granted
-    /// and surrendered in all. Its edge takes in what it had not seen of that, and gets it nowhere
-    /// else.
+    /// The opening had already ended, because its edge closed it or was silent. The values are its
+    /// granted and surrendered totals, from which the edge learns of any grant that it missed.
     Ended(Units, Units),
 }
 
 impl Book {
-    /// A new one, while `before` units are out under former epochs.
+    /// Creates a book for an account that has `before` units outstanding under earlier epochs.
     pub(super) fn new(before: Units) -> Self {
         Self {
             before,
@@ -286,32 +297,33 @@ impl Book {
         }
     }
 
-    /// Finds or opens the row a line speaks of, and takes in what it surrenders.
+    /// Finds or opens the row of a line, and moves the units that the line surrenders to the pool.
     pub(super) fn take_line(
         &mut self,
         now: Mono,
         boot: Boot,
         line: &LeaseLine,
         watermark: &mut LeaseNo,
-    ) -> Opening {
+    ) -> LeaseMatch {
         let mut was_dropped = line.lease_no <= *watermark;
         planted!(no_watermark, {
             was_dropped = false;
         });
         match self.rows.get(&boot).map(|row| row.lease_no) {
-            // A `Resolve` may have opened another since the one ended by its edge's silence.
-            Some(open) if line.lease_no < open => return self.take_last_word(now, boot, line),
+            // The edge's opening may have ended by silence, and a `Resolve` may have opened a later
+            // one.
+            Some(open) if line.lease_no < open => return self.take_ended_line(now, boot, line),
             Some(open) if line.lease_no > open => {
                 let (granted_total, _) = self.close_row(boot, watermark);
-                // A recall may have had its edge draw anew before all of that had come: only the
-                // next tells of it.
+                // A recall may have made the edge start a new opening before all grants of the old
+                // one had arrived. Only the next recall finds those units.
                 if granted_total > 0 && self.recall.open.is_some() {
                     self.recall.note_unknown_units();
                 }
                 self.open_row(now, boot, line.lease_no, line.carried);
             }
             Some(_) => {}
-            None if was_dropped => return self.take_last_word(now, boot, line),
+            None if was_dropped => return self.take_ended_line(now, boot, line),
             None => self.open_row(now, boot, line.lease_no, line.carried),
         }
         let Some(row) = self.rows.get_mut(&boot) else {
@@ -333,8 +345,8 @@ impl Book {
         let growth = take_back(stated, [&mut row.kept, carried, &mut self.before]);
         row.surrendered_total = row.surrendered_total.saturating_add(growth);
         if growth > 0 {
-            // Who hands in units wishes for no more than the same line says: what it wished for
-            // before must not bring them straight back while another edge asks in vain.
+            // An edge that surrenders units wants only what this line says. Its earlier request
+            // must not bring the units straight back while another edge is waiting.
             row.want_total = line.want_total.max(row.need_total).max(row.granted_total);
             self.available = self.available.saturating_add(growth);
             self.moved_at = now;
@@ -345,14 +357,14 @@ impl Book {
         self.note_want(boot);
         self.assert_balanced();
         if growth < stated {
-            return Opening::Overstated;
+            return LeaseMatch::Overstated;
         }
-        Opening::Row
+        LeaseMatch::Row
     }
 
-    /// Whether a line hands in more than its boot was granted here and former epochs let out. What
-    /// is missing may have been granted to a boot that is fenced by now, and is found once that
-    /// one's row is dropped.
+    /// True if a line surrenders more than its boot was granted here plus what earlier epochs left
+    /// outstanding. The rest may have been granted to a boot that is now fenced, and is found once
+    /// that boot's row is dropped.
     pub(super) fn lacks_grants_of(&self, boot: Boot, line: &LeaseLine) -> bool {
         let row = self.rows.get(&boot);
         let closed = self.closed.get(&boot);
@@ -367,8 +379,8 @@ impl Book {
         line.surrendered_total.saturating_sub(counted) > granted
     }
 
-    /// Drops the row of an opening that ends on its edge's word, or by its silence. Answers what it
-    /// was granted and surrendered.
+    /// Drops the row of an opening that its edge has closed, or whose edge is silent. Returns its
+    /// granted and surrendered totals.
     pub(super) fn close_row(&mut self, boot: Boot, watermark: &mut LeaseNo) -> (Units, Units) {
         let Some(row) = self.rows.get(&boot) else {
             return (0, 0);
@@ -385,10 +397,10 @@ impl Book {
         (closed.granted_total, closed.surrendered_total)
     }
 
-    /// The word of an opening that is over, or never began here because a `Resolve` had begun a
-    /// later one: what is handed in counts, each unit once. Openings end in the order of their
-    /// numbers, so one below the last that ended has said all that counts.
-    fn take_last_word(&mut self, now: Mono, boot: Boot, line: &LeaseLine) -> Opening {
+    /// Handles a line of an opening that has ended, or that never began here because a `Resolve`
+    /// had begun a later one. Each surrendered unit counts once. Openings end in the order of their
+    /// numbers, so a line that is older than the last ended opening is stale.
+    fn take_ended_line(&mut self, now: Mono, boot: Boot, line: &LeaseLine) -> LeaseMatch {
         let never_began = Closed {
             lease_no: line.lease_no,
             carried: line.carried,
@@ -400,7 +412,7 @@ impl Book {
         match closed.lease_no.cmp(&line.lease_no) {
             Ordering::Less => *closed = never_began,
             Ordering::Equal => {}
-            Ordering::Greater => return Opening::Stale,
+            Ordering::Greater => return LeaseMatch::Stale,
         }
         let most = closed.carried.saturating_add(closed.granted_total);
         let stated = line.surrendered_total.min(most);
@@ -410,7 +422,7 @@ impl Book {
             [carried, &mut self.before],
         );
         closed.surrendered_total = closed.surrendered_total.saturating_add(growth);
-        let ended = Opening::Ended(closed.granted_total, closed.surrendered_total);
+        let ended = LeaseMatch::Ended(closed.granted_total, closed.surrendered_total);
         if growth > 0 {
             self.gone = self.gone.saturating_sub(i128::from(growth));
             self.available = self.available.saturating_add(growth);
@@ -423,20 +435,19 @@ impl Book {
         ended
     }
 
-    /// An opening's last word is answered: units that its edge had not seen count as granted now,
-    /// for no recall before tells of them.
+    /// Notes that an ended opening is being answered. Grants that its edge had not received count
+    /// as new, because no earlier recall has seen them.
     pub(super) fn note_last_answer(&mut self, line: &LeaseLine, granted_total: Units) {
-        // Who ends an opening wants no more than it has seen.
+        // In a closing line, `want_total` is the total that the edge has received.
         let had_seen_all = line.closing && granted_total <= line.want_total;
         if !had_seen_all {
             self.recall.note_unknown_units();
         }
     }
 
-    /// An edge answered the newest recall. It is not waited for any more; but where it had not seen
-    /// all that it was granted, the recall overtook a grant, and what it holds will be known only
-    /// from the next one. Answers whether that is so. It is so once for every grant: an edge that
-    /// it never reaches keeps others waiting for one more recall, not for ever.
+    /// Records an edge's answer to the latest recall. Returns true if the recall overtook a grant,
+    /// in which case only the next recall can tell what the edge holds. This happens at most once
+    /// for each grant, so a grant that never arrives delays other edges by only one recall.
     pub(super) fn take_held(&mut self, held: &Held) -> bool {
         if let Some(open) = &mut self.recall.open {
             open.unanswered.remove(&held.boot);
@@ -446,7 +457,8 @@ impl Book {
         }
         let row = self.rows.get_mut(&held.boot);
         let row = row.map(|row| (row.lease_no, row.granted_total, &mut row.awaited));
-        // An edge that has taken an opening's last word is at no number, or at a later one.
+        // An edge that has learned that its opening is closed answers with no number or a later
+        // one.
         let closed = self.closed.get_mut(&held.boot);
         let closed = closed.filter(|closed| closed.lease_no == held.lease_no);
         let closed =
@@ -465,7 +477,7 @@ impl Book {
         overtaken
     }
 
-    /// What an edge was granted that had not reached it when it answered a recall.
+    /// The units that were granted to an edge but had not reached it when it answered a recall.
     pub(super) fn under_way(&self, held: &Held) -> Units {
         let row = self.rows.get(&held.boot);
         let row = row.map(|row| (row.lease_no, row.granted_total));
@@ -490,7 +502,7 @@ impl Book {
     pub(super) fn open_row(&mut self, now: Mono, boot: Boot, lease_no: LeaseNo, carried: Units) {
         self.rows.insert(
             boot,
-            Row {
+            EdgeLease {
                 lease_no,
                 carried,
                 granted_total: 0,
@@ -506,8 +518,8 @@ impl Book {
         );
     }
 
-    /// Drops a row: its net goes to `gone`, its number to the watermark. Answers its
-    /// `granted_total`.
+    /// Drops a row, adds its net units to `gone`, and raises the watermark to its number. Returns
+    /// its `granted_total`.
     pub(super) fn drop_row(&mut self, boot: Boot, watermark: &mut LeaseNo) -> Option<Units> {
         let row = self.rows.remove(&boot)?;
         self.note_want(boot);
@@ -523,18 +535,19 @@ impl Book {
         Some(row.granted_total)
     }
 
-    /// How much it keeps of edges: what looking after it costs.
-    pub(super) fn kept_of_boots(&self) -> usize {
+    /// The number of entries that the book has about edges, which is the cost of maintaining it.
+    pub(super) fn edge_entries(&self) -> usize {
         let left = self.carried_by.len().saturating_add(self.closed.len());
         self.rows.len().saturating_add(left)
     }
 
-    /// Boots that have no row any more, and of which something is kept.
+    /// The boots of which the book remembers something beyond their current rows.
     pub(super) fn former_boots(&self) -> impl Iterator<Item = &Boot> {
         self.carried_by.keys().chain(self.closed.keys())
     }
 
-    /// Whether it waits for the ledger or for edges, or an edge for it.
+    /// True if the book is waiting for the ledger or for a recall, or if an edge is waiting for
+    /// units.
     pub(super) fn is_busy(&self) -> bool {
         self.asked.is_some()
             || self.unreturned() > 0
@@ -547,8 +560,8 @@ impl Book {
         self.rows.is_empty() && !self.is_busy()
     }
 
-    /// Boots that never speak again repeat nothing. What they were granted may be carried by the
-    /// next boot of the same process, so it counts as out before.
+    /// Forgets boots that will never send another message. The next boot of the same process may
+    /// carry their units, so those now count like units of an earlier epoch.
     pub(super) fn forget_boots(&mut self, gone: impl Fn(&Boot) -> bool) {
         let before = &mut self.before;
         self.carried_by.retain(|boot, units| {
@@ -561,7 +574,8 @@ impl Book {
         self.closed.retain(|boot, _| !gone(boot));
     }
 
-    /// Planted faults only: what must never happen to a dropped row's units.
+    /// Puts the units of a dropped row back into the pool. This breaks I2, and only planted faults
+    /// use it.
     pub(super) fn free_gone(&mut self, net: i128) {
         if let Ok(units) = Units::try_from(net) {
             self.gone = self.gone.saturating_sub(net);
@@ -569,14 +583,16 @@ impl Book {
         }
     }
 
-    /// The net of a row, for the planted fault that frees it.
+    /// The granted minus the surrendered units of a row. Only planted faults use it.
     pub(super) fn row_net(&self, boot: Boot) -> i128 {
-        self.rows.get(&boot).map_or(0, Row::net)
+        self.rows.get(&boot).map_or(0, EdgeLease::net)
     }
 
-    /// Takes an answered `acquired_total` in. Only its growth ends the wait for an answer: a late
-    /// copy of an answer says nothing of what was asked since, and a position for every copy would
-    /// multiply them. What brought nothing ends when the replica shows no room, or is asked again.
+    /// Records an `acquired_total` from the ledger, and adds any increase to the pool.
+    ///
+    /// Only an increase ends the wait for a position. A late duplicate of an answer says nothing
+    /// about later positions, and proposing again for each duplicate would multiply them. A
+    /// position that gets no units is repeated until the replica shows that there is no room.
     pub(super) fn take_acquired(&mut self, now: Mono, acquired_total: Units) {
         if acquired_total > self.acquired {
             self.asked = None;
@@ -588,28 +604,28 @@ impl Book {
         self.assert_balanced();
     }
 
-    /// Serves the rows from the pool, those that wait first and longest first; answers who got
-    /// units, and how many.
+    /// Grants units from the pool, starting with the row that has waited longest. Returns the edges
+    /// that got units, and the total.
     ///
-    /// `room` is what the ledger could still give: with the pool, it is "what is left". While a row
-    /// waits for more than the pool has, wishes are not served.
+    /// `room` is what the ledger could still give. While a check waits for more than the pool has,
+    /// rows without a waiting check get nothing.
     pub(super) fn grant(&mut self, now: Mono, room: Units) -> (Vec<Boot>, Units) {
         let mut served = Vec::new();
         let mut granted: Units = 0;
-        let mut in_vain = false;
+        let mut is_unserved = false;
         for boot in self.order_of_serving() {
             let left = room.saturating_add(self.available);
             let Some(row) = self.rows.get_mut(&boot) else {
                 continue;
             };
-            if in_vain && !row.waits() {
-                // What was recalled for a check must not go back to fill another edge's stock.
+            if is_unserved && !row.waits() {
+                // Units that were recalled for a waiting check must not refill another edge's cell.
                 break;
             }
             let units = row.due(now, left).min(self.available);
             let missing = row.missing();
             if units == 0 || units < missing {
-                in_vain |= row.waits();
+                is_unserved |= row.waits();
                 continue;
             }
             self.available = self.available.saturating_sub(units);
@@ -617,8 +633,8 @@ impl Book {
             row.kept = row.kept.saturating_add(units);
             row.awaited = false;
             if !row.waits() {
-                // A wish is served once. Kept, it would get part after part of what is left without
-                // any use.
+                // A request ahead of demand is served only once. Otherwise the edge would get one
+                // part of the remainder after another without using any.
                 row.want_total = row.granted_total;
                 row.waiting_since = None;
             }
@@ -658,7 +674,7 @@ impl Book {
             .map(|(boot, _)| *boot)
     }
 
-    /// A refused row waits no more: its edge asks again when a check wants units.
+    /// Ends the wait of a row that was refused. Its edge asks again when a check needs units.
     pub(super) fn stop_waiting(&mut self, boot: Boot) {
         if let Some(row) = self.rows.get_mut(&boot) {
             row.need_total = row.granted_total;
@@ -668,7 +684,7 @@ impl Book {
         self.note_want(boot);
     }
 
-    /// What the rows are due beyond the pool, if `room` more could be had.
+    /// The units that the rows should get beyond the pool, if the ledger has `room` more.
     pub(super) fn shortfall(&self, now: Mono, room: Units) -> Units {
         let left = room.saturating_add(self.available);
         let due = self
@@ -678,31 +694,32 @@ impl Book {
         due.saturating_sub(self.available)
     }
 
-    /// Demand of all rows, units per second.
+    /// The sum of all rows' demand, in units per second.
     pub(super) fn demand(&self) -> Units {
         Units::try_from(self.demand).unwrap_or(Units::MAX)
     }
 
-    /// To be called after every change of what a row wants or was granted.
+    /// Updates the index `wanting`. Call this after every change of what a row wants or was
+    /// granted.
     fn note_want(&mut self, boot: Boot) {
-        if self.rows.get(&boot).is_some_and(Row::wants) {
+        if self.rows.get(&boot).is_some_and(EdgeLease::wants) {
             self.wanting.insert(boot);
         } else {
             self.wanting.remove(&boot);
         }
     }
 
-    fn wanting(&self) -> impl Iterator<Item = (&Boot, &Row)> {
+    fn wanting(&self) -> impl Iterator<Item = (&Boot, &EdgeLease)> {
         let wanting = self.wanting.iter();
         wanting.filter_map(|boot| Some((boot, self.rows.get(boot)?)))
     }
 
-    /// The rows of edges where a check waits, which wants what it waits for.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = (&Boot, &Row)> {
+    /// The rows of edges at which a check is waiting.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (&Boot, &EdgeLease)> {
         self.wanting().filter(|(_, row)| row.waits())
     }
 
-    /// Puts the pool into `returned`; the caller states it to the ledger.
+    /// Moves the whole pool into `returned`. The caller must propose the position.
     pub(super) fn return_pool(&mut self, now: Mono) {
         self.returned = self.returned.saturating_add(self.available);
         self.available = 0;
@@ -736,13 +753,13 @@ impl Book {
         self.returned.saturating_sub(self.returned_known)
     }
 
-    /// I2.
+    /// Checks invariant I2 in debug builds.
     pub(super) fn assert_balanced(&self) {
         debug_assert_eq!(
             i128::from(self.acquired),
             self.rows
                 .values()
-                .map(Row::net)
+                .map(EdgeLease::net)
                 .chain([
                     i128::from(self.available),
                     self.gone,
@@ -758,11 +775,11 @@ impl Book {
     }
 }
 
-impl Row {
-    /// The grant this row is due when `left` units are there for all: what it wants, at most 1/20
-    /// of what is left, but never less than a waiting check needs.
+impl EdgeLease {
+    /// The grant that this row should get when `left` units remain for all edges. It is what the
+    /// row wants, up to a twentieth of `left`, but never less than a waiting check needs.
     fn due(&self, now: Mono, left: Units) -> Units {
-        if !self.waits() && now.since_ms(self.asked_at) > WISH_MS {
+        if !self.waits() && now.since_ms(self.asked_at) > REQUEST_TTL_MS {
             return 0;
         }
         let wanted = self.want_total.saturating_sub(self.granted_total);

@@ -1,4 +1,4 @@
-//! [`Books`] stores the books of one slot, with the idle ones separate from the active ones.
+//! [`SlotBooks`] stores the books of one slot, with the idle ones separate from the active ones.
 //!
 //! A book is kept for its whole epoch and window even if the account is no longer used, so most
 //! books are idle. Storing them separately keeps lookups and periodic maintenance of the active
@@ -14,23 +14,23 @@ pub(super) type ByAccount = BTreeMap<AccountId, Book>;
 
 /// The active and the idle books of one slot.
 #[derive(Default)]
-pub(super) struct Books {
-    in_use: ByAccount,
+pub(super) struct SlotBooks {
+    active: ByAccount,
     /// Idle books, which have no rows, and at most a reserve in their pool. A book becomes active
     /// again before it is changed.
-    at_rest: ByAccount,
+    idle: ByAccount,
     /// How many idle books have a reserve, and the sum of those reserves.
     reserves: usize,
     reserved: Units,
 }
 
-impl Books {
-    pub(super) fn in_use(&self) -> &ByAccount {
-        &self.in_use
+impl SlotBooks {
+    pub(super) fn active(&self) -> &ByAccount {
+        &self.active
     }
 
-    pub(super) fn at_rest(&self) -> &ByAccount {
-        &self.at_rest
+    pub(super) fn idle(&self) -> &ByAccount {
+        &self.idle
     }
 
     /// The number of idle books that have a reserve.
@@ -40,65 +40,64 @@ impl Books {
 
     /// The units in all pools.
     pub(super) fn pooled(&self) -> Units {
-        let pools = self.in_use.values().map(|book| book.available);
+        let pools = self.active.values().map(|book| book.available);
         pools.fold(self.reserved, Units::saturating_add)
     }
 
     pub(super) fn get(&self, account: &AccountId) -> Option<&Book> {
-        self.in_use
-            .get(account)
-            .or_else(|| self.at_rest.get(account))
+        self.active.get(account).or_else(|| self.idle.get(account))
     }
 
     pub(super) fn get_mut(&mut self, account: &AccountId) -> Option<&mut Book> {
         self.wake(account);
-        self.in_use.get_mut(account)
+        self.active.get_mut(account)
     }
 
-    /// The book of an account; a new one where there is none, with `out` units of former epochs.
+    /// Returns the book of an account. If there is none, it is created with `out` units of earlier
+    /// epochs.
     pub(super) fn open(&mut self, account: &AccountId, out: Units) -> &mut Book {
         self.wake(account);
-        let book = self.in_use.entry(account.clone());
+        let book = self.active.entry(account.clone());
         book.or_insert_with(|| Book::new(out))
     }
 
     fn wake(&mut self, account: &AccountId) {
-        if !self.at_rest.is_empty() && !self.in_use.contains_key(account) {
-            let woken = self.take_from_rest(account);
-            self.in_use.extend(woken);
+        if !self.idle.is_empty() && !self.active.contains_key(account) {
+            let woken = self.remove_idle(account);
+            self.active.extend(woken);
         }
     }
 
-    fn take_from_rest(&mut self, account: &AccountId) -> Option<(AccountId, Book)> {
-        let (account, book) = self.at_rest.remove_entry(account)?;
+    fn remove_idle(&mut self, account: &AccountId) -> Option<(AccountId, Book)> {
+        let (account, book) = self.idle.remove_entry(account)?;
         self.reserves = self.reserves.saturating_sub((book.available > 0).into());
         self.reserved = self.reserved.saturating_sub(book.available);
         Some((account, book))
     }
 
-    /// For a book that [is unused](Book::is_unused).
-    pub(super) fn lay_to_rest(&mut self, account: &AccountId) {
+    /// Moves a book that [is unused](Book::is_unused) to the idle books.
+    pub(super) fn mark_idle(&mut self, account: &AccountId) {
         debug_assert!(self.get(account).is_some_and(Book::is_unused));
-        if let Some((account, book)) = self.in_use.remove_entry(account) {
+        if let Some((account, book)) = self.active.remove_entry(account) {
             self.reserves = self.reserves.saturating_add((book.available > 0).into());
             self.reserved = self.reserved.saturating_add(book.available);
-            self.at_rest.insert(account, book);
+            self.idle.insert(account, book);
         }
     }
 
     pub(super) fn remove(&mut self, account: &AccountId) {
-        self.in_use.remove(account);
-        self.take_from_rest(account);
+        self.active.remove(account);
+        self.remove_idle(account);
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &AccountId> {
-        self.in_use.keys().chain(self.at_rest.keys())
+        self.active.keys().chain(self.idle.keys())
     }
 
-    /// Planted faults only.
+    /// All books, for planted faults only.
     pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Book> {
-        self.in_use.append(&mut self.at_rest);
+        self.active.append(&mut self.idle);
         (self.reserves, self.reserved) = (0, 0);
-        self.in_use.values_mut()
+        self.active.values_mut()
     }
 }

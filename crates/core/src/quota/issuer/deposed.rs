@@ -16,23 +16,24 @@ use crate::protocol::message::SlotLease;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// So long edges may hand in under an epoch that is over: by then all have heard of the next.
+/// How long surrenders under an ended epoch are accepted. By then all edges know the next epoch.
 const KEPT_MS: u64 = 2000;
-/// So long a node that stops waits for what it and edges had sent each other when a slot went over.
+/// How long a node that shuts down waits for messages that were in flight when a slot moved.
 const UNDER_WAY_MS: u64 = 200;
-/// What the ledger has not taken back is stated again after this.
+/// A return that the ledger has not confirmed is proposed again after this long.
 const REPEAT_MS: u64 = 500;
 
-/// A slot that another issuer has.
+/// The books of a slot that has moved to another issuer.
 pub(super) struct Deposed {
     since: Mono,
     slot_book: SlotBook,
-    /// Accounts whose returns the ledger has not all taken, and when each is stated again.
+    /// The accounts with unconfirmed returns, and when each is proposed again.
     owed: BTreeMap<AccountId, Mono>,
 }
 
 impl Issuer {
-    /// Whether units of lost slots are on their way back to the ledger, or may still be with edges.
+    /// True if units of lost slots are on their way back to the ledger, or may still be
+    /// surrendered.
     #[must_use]
     pub fn brings_back(&self, now: Mono) -> bool {
         let is_new = |deposed: &Deposed| now.since_ms(deposed.since) < UNDER_WAY_MS;
@@ -40,7 +41,7 @@ impl Issuer {
         deposed.any(|deposed| is_new(deposed) || !deposed.owed.is_empty())
     }
 
-    /// Another issuer has the slot of this book.
+    /// Starts to return the pools of a slot that has moved to another issuer.
     pub(super) fn depose(&mut self, now: Mono, ledger: &Ledger, slot: Slot, slot_book: SlotBook) {
         let accounts: Vec<AccountId> = slot_book.accounts.keys().cloned().collect();
         let deposed = Deposed {
@@ -49,15 +50,15 @@ impl Issuer {
             owed: BTreeMap::new(),
         };
         if let Some(earlier) = self.deposed.insert(slot, deposed) {
-            self.give_up(&earlier);
+            self.count_stranded(&earlier);
         }
         for account in accounts {
             self.busy.remove(&account);
-            self.bring_back(now, ledger, slot, &account);
+            self.return_deposed_pool(now, ledger, slot, &account);
         }
     }
 
-    /// An edge hands in under an epoch that is over.
+    /// Handles units that an edge surrenders under an epoch that has ended.
     pub(super) fn take_late(&mut self, now: Mono, ledger: &Ledger, boot: Boot, part: &SlotLease) {
         let slot = part.slot;
         for line in &part.lines {
@@ -65,19 +66,19 @@ impl Issuer {
                 return;
             };
             let row = ledger.account(&line.account);
-            let hands_in = line.surrendered_total > 0 && line.account.slot() == slot;
-            let Some(row) = row.filter(|_| hands_in) else {
+            let surrenders = line.surrendered_total > 0 && line.account.slot() == slot;
+            let Some(row) = row.filter(|_| surrenders) else {
                 continue;
             };
             let slot_book = &mut deposed.slot_book;
             let watermark = slot_book.watermarks.entry(boot).or_default();
             let book = slot_book.accounts.open(&line.account, row.out);
             book.take_line(now, boot, line, watermark);
-            self.bring_back(now, ledger, slot, &line.account);
+            self.return_deposed_pool(now, ledger, slot, &line.account);
         }
     }
 
-    /// The ledger let units out under an epoch that is over by now.
+    /// Handles units that the ledger granted under an epoch that has ended since.
     pub(super) fn take_late_acquired(
         &mut self,
         now: Mono,
@@ -90,17 +91,17 @@ impl Issuer {
         let book = deposed.and_then(|deposed| deposed.slot_book.accounts.get_mut(account));
         if let Some(book) = book {
             book.take_acquired(now, acquired_total);
-            self.bring_back(now, ledger, slot, account);
+            self.return_deposed_pool(now, ledger, slot, account);
         }
     }
 
-    /// Goes on with what the ledger has not taken, and forgets slots that were lost long ago.
-    pub(super) fn bring_all_back(&mut self, now: Mono, ledger: &Ledger) {
+    /// Repeats unconfirmed returns, and forgets slots that were lost long ago.
+    pub(super) fn repeat_deposed_returns(&mut self, now: Mono, ledger: &Ledger) {
         for slot in Vec::from_iter(self.deposed.keys().copied()) {
             let mut after = Bound::Unbounded;
             while let Some((account, due)) = self.next_owed(slot, after) {
                 self.counts.looked_at = self.counts.looked_at.saturating_add(1);
-                self.bring_back(now, ledger, slot, &account);
+                self.return_deposed_pool(now, ledger, slot, &account);
                 // The returns of a slot travel together, so the later ones are still on their way too.
                 if now < due && self.owes(slot, &account) {
                     break;
@@ -129,9 +130,9 @@ impl Issuer {
         deposed.filter(|deposed| deposed.slot_book.epoch == epoch)
     }
 
-    /// States to the ledger what an account has left, until it has taken that or takes nothing
-    /// more.
-    fn bring_back(&mut self, now: Mono, ledger: &Ledger, slot: Slot, account: &AccountId) {
+    /// Proposes to return an account's pool, until the ledger confirms that or no longer accepts
+    /// it.
+    fn return_deposed_pool(&mut self, now: Mono, ledger: &Ledger, slot: Slot, account: &AccountId) {
         let Some(deposed) = self.deposed.get_mut(&slot) else {
             return;
         };
@@ -166,9 +167,9 @@ impl Issuer {
         }
     }
 
-    /// What the ledger has not taken back of it stays out.
-    fn give_up(&mut self, deposed: &Deposed) {
-        let books = deposed.slot_book.accounts.in_use();
+    /// Counts the unconfirmed returns of a slot as stranded. They stay outstanding in the ledger.
+    fn count_stranded(&mut self, deposed: &Deposed) {
+        let books = deposed.slot_book.accounts.active();
         let left = books.values().map(Book::unreturned);
         self.counts.stranded = left.fold(self.counts.stranded, Units::saturating_add);
     }

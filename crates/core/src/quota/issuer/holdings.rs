@@ -13,16 +13,17 @@ use crate::protocol::message::Held;
 /// Upper bounds on the units of an account that are still held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Holdings {
-    /// In this issuer's pool, or on their way between it and the ledger.
+    /// The units in this issuer's pool, or on their way between the pool and the ledger.
     pub pool: Units,
-    /// In cells of the edges that answered, or on their way there.
+    /// The units in the cells of edges that answered, or on their way there.
     pub edges: Units,
-    /// With edges that are not connected, and were neither fenced nor silent for ten minutes.
+    /// The units of edges that are not connected, unless they are fenced or were silent for ten
+    /// minutes.
     pub silent: Units,
 }
 
 impl Holdings {
-    /// All of them.
+    /// The sum of the three parts.
     #[must_use]
     pub fn sum(&self) -> Units {
         let edges = self.edges.saturating_add(self.silent);
@@ -31,7 +32,8 @@ impl Holdings {
 }
 
 impl Issuer {
-    /// Who holds units of an account; `answers` are those of every connected edge to one recall.
+    /// Finds who holds the units of an account. `answers` has every connected edge's answer to one
+    /// recall.
     #[must_use]
     pub fn holdings(&self, ledger: &Ledger, account: &AccountId, answers: &[Held]) -> Holdings {
         let slot = self.slots.get(&account.slot());

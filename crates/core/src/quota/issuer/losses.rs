@@ -1,6 +1,6 @@
 //! Finds the outstanding units that a crash has lost, and has the ledger record or refund them.
 //!
-//! A count asks every edge that is not [gone](crate::ledger::absence) what it holds of one account,
+//! A count asks every edge that is not [gone](crate::ledger::tables::absence) what it holds of one account,
 //! including its unreported usage. Outstanding units beyond the answers and the pool are lost. A
 //! count never ends without all answers, so the units of an edge that is only slow are not taken
 //! for lost. If the limit refunds lost units, a census follows. It is the same question, but edges
@@ -10,7 +10,7 @@
 //! units after an edge or an issuer has ended. All of this needs cluster version 2.
 
 use super::scan::Scan;
-use super::{Issuer, Output};
+use super::{Issuer, IssuerOutput};
 use crate::base::ids::{Boot, Epoch, Units};
 use crate::base::tagged::Tagged;
 use crate::base::time::Mono;
@@ -47,17 +47,17 @@ pub(super) struct LossCounter {
     seen: Option<(u64, usize, u64)>,
     sweep: Scan,
     second_sweep_at: Option<Mono>,
-    due: BTreeMap<AccountId, Due>,
+    due: BTreeMap<AccountId, CountReason>,
     /// The accounts that were counted within the last [`PAUSE_MS`], and when.
     counted: BTreeMap<AccountId, Mono>,
-    running: BTreeMap<AccountId, Count>,
+    running: BTreeMap<AccountId, LossCount>,
     /// The results that have not been proposed yet.
     results: BTreeMap<AccountId, LossLine>,
 }
 
 /// Why an account is to be counted. Those that come first here are counted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Due {
+enum CountReason {
     Refusal,
     Sweep,
     /// An earlier count had a result, and has been repeated this often.
@@ -65,9 +65,9 @@ enum Due {
 }
 
 /// A count that waits for answers.
-struct Count {
+struct LossCount {
     question: Recall,
-    due: Due,
+    due: CountReason,
     began_at: Mono,
     asked_at: Mono,
     unanswered: BTreeSet<Boot>,
@@ -81,7 +81,7 @@ impl LossCounter {
     /// Notes that a check was refused, perhaps because units are lost.
     pub(super) fn note_refusal(&mut self, account: &AccountId) {
         if self.seen.is_some() && self.due.len() < DUE_MAX && !self.due.contains_key(account) {
-            self.due.insert(account.clone(), Due::Refusal);
+            self.due.insert(account.clone(), CountReason::Refusal);
         }
     }
 }
@@ -148,7 +148,7 @@ impl Issuer {
             if self.slots.contains_key(&account.slot()) {
                 // The last count may be from before the crash, so this one does not wait.
                 losses.counted.remove(&account);
-                losses.due.insert(account, Due::Sweep);
+                losses.due.insert(account, CountReason::Sweep);
             }
         }
     }
@@ -169,14 +169,14 @@ impl Issuer {
     }
 
     /// False if a count could not change anything, as far as the ledger and the pool tell.
-    fn may_have_news(&self, ledger: &Ledger, account: &AccountId, due: Due) -> bool {
+    fn may_have_news(&self, ledger: &Ledger, account: &AccountId, due: CountReason) -> bool {
         if self.owned(ledger, account.slot()).is_none() || ledger.limit(account).is_none() {
             return false;
         }
         let out = ledger.account(account).map_or(0, |row| row.out);
         let elsewhere = out.saturating_sub(self.pool(account));
         let lost = ledger.lost(account);
-        if due == Due::Refusal && !ledger.catalog().refunds(account) {
+        if due == CountReason::Refusal && !ledger.catalog().refunds(account) {
             return elsewhere > lost;
         }
         elsewhere > 0 || lost > 0
@@ -195,11 +195,11 @@ impl Issuer {
         now: Mono,
         ledger: &Ledger,
         account: AccountId,
-        due: Due,
+        due: CountReason,
         keep: Units,
     ) {
         self.recall_number = self.recall_number.saturating_add(1);
-        let count = Count {
+        let count = LossCount {
             due,
             began_at: now,
             asked_at: now,
@@ -247,7 +247,7 @@ impl Issuer {
         }
     }
 
-    fn end_count(&mut self, now: Mono, ledger: &Ledger, count: Count) {
+    fn end_count(&mut self, now: Mono, ledger: &Ledger, count: LossCount) {
         let Recall { account, epoch, .. } = count.question;
         if self.owned(ledger, account.slot()) != Some(epoch) {
             return;
@@ -269,12 +269,12 @@ impl Issuer {
             return;
         }
         let repeats = match count.due {
-            Due::Repeat(repeats) => repeats.saturating_add(1),
-            Due::Refusal | Due::Sweep => 1,
+            CountReason::Repeat(repeats) => repeats.saturating_add(1),
+            CountReason::Refusal | CountReason::Sweep => 1,
         };
         if repeats <= REPEATS_MAX {
             let due = losses.due.entry(account.clone());
-            due.or_insert(Due::Repeat(repeats));
+            due.or_insert(CountReason::Repeat(repeats));
         }
         let line = LossLine {
             account: account.clone(),
@@ -302,10 +302,10 @@ impl Issuer {
     }
 }
 
-impl Count {
+impl LossCount {
     /// The question for each edge that has not answered.
-    fn questions(&self) -> impl Iterator<Item = Output> {
-        self.unanswered.iter().map(|to| Output::Recall {
+    fn questions(&self) -> impl Iterator<Item = IssuerOutput> {
+        self.unanswered.iter().map(|to| IssuerOutput::Recall {
             to: *to,
             recall: self.question.clone(),
         })

@@ -7,7 +7,7 @@
 
 use super::book::Book;
 use super::scan::Scan;
-use super::{Issuer, Output};
+use super::{Issuer, IssuerOutput};
 use crate::base::ids::{Boot, Epoch, Revision, Units};
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
@@ -76,7 +76,7 @@ impl Issuer {
         for account in found {
             if self.pool(&account) > 0 {
                 // The limit may be gone, or allow only a smaller reserve.
-                self.care(now, ledger, &account);
+                self.maintain(now, ledger, &account);
             }
             if self.surplus(ledger, &account) == 0 {
                 continue;
@@ -167,7 +167,7 @@ impl Issuer {
         self.counts.recalls = self.counts.recalls.saturating_add(1);
         for to in holders {
             let recall = recall.clone();
-            self.outputs.push_back(Output::Recall { to, recall });
+            self.outputs.push_back(IssuerOutput::Recall { to, recall });
         }
         true
     }

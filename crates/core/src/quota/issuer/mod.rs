@@ -7,17 +7,17 @@
 //! Safety does not depend on clocks. An issuer that has not yet learned that it lost a slot can
 //! lease only the units that it acquired, and the ledger still counts all of them in `out`. Time
 //! only schedules retries, recalls and returns. `book.rs` maintains invariant I2, and `serve.rs`
-//! decides what to do next for an account. `care.rs` cleans up after accounts that are no longer used,
+//! decides what to do next for an account. `maintenance.rs` cleans up after accounts that are no longer used,
 //! `reserve.rs` says how much stays in their pools, and `prefetch.rs` fills those ahead of time.
 //! `lowered.rs` takes units back after a limit was lowered, and `losses.rs` finds those that a crash has lost.
 
 mod book;
 mod books;
-mod care;
 mod deposed;
 mod holdings;
 mod losses;
 mod lowered;
+mod maintenance;
 mod news;
 mod prefetch;
 mod release;
@@ -30,7 +30,7 @@ pub use holdings::Holdings;
 
 use crate::base::ids::{Boot, Epoch, LeaseNo, NodeId, Slot, Units};
 use crate::base::time::Mono;
-use crate::ledger::windows::WindowState;
+use crate::ledger::accounts::windows::WindowState;
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::model::account::AccountId;
 use crate::protocol::command::{
@@ -40,78 +40,79 @@ use crate::protocol::message::{
     AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, SlotAnswer, SlotLease,
     SlotOutcome,
 };
-use book::{Book, Opening};
-use books::Books;
+use book::{Book, LeaseMatch};
+use books::SlotBooks;
 use deposed::Deposed;
 use losses::LossCounter;
 use lowered::Lowered;
 use news::News;
 use prefetch::Prefetch;
-use rounds::Rounds;
+use rounds::MaintenanceRounds;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
-/// Lines of requests under an epoch or boot this replica has not applied yet; the oldest makes
-/// room.
+/// The most lines in requests that wait for this replica to apply their epoch or boot. Beyond it,
+/// the oldest request is dropped.
 const HELD_LINES_MAX: usize = 65_536;
-/// Such requests of one edge boot; its oldest makes room.
+/// The most such requests of one edge boot. Beyond it, that boot's oldest request is dropped.
 const HELD_MAX: usize = 8;
-/// So long a request is held; its edge repeats it before.
+/// How long such a request is kept. Its edge has repeated it by then.
 const HELD_MS: u64 = 2000;
-/// Busy accounts served in one [`Issuer::handle_applied`].
-const BUSY_SLICE: usize = 4096;
-/// Bytes of account names and totals in one position, so that it fits an entry of the log.
+/// The most busy accounts that one call of [`Issuer::handle_applied`] serves.
+const BUSY_BATCH: usize = 4096;
+/// The most bytes of account names and totals in one position, so that it fits into a log entry.
 const POSITION_BYTES_MAX: usize = 32 * 1024;
-/// Bytes of a line of a position beside the name: two totals of 9 and two lengths.
+/// The size of a position's line without the account's name: two totals of 9 bytes, and two
+/// lengths.
 const LINE_BYTES: usize = 24;
-/// So long after the start of a node not all edges may have connected, and only who has can be
-/// asked what it holds.
+/// How long a node that has just started waits for edges to connect before it refuses checks. An
+/// edge that is not connected cannot be asked for its idle units.
 const CONNECTING_MS: u64 = 2500;
-/// Least pause between two asks for ledger time.
+/// The shortest pause between two requests for a `Tick`.
 const TICK_PAUSE_MS: u64 = 500;
 
-/// What an issuer wants done.
+/// An action that the issuer's driver must carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Output {
-    /// To the ledger's proposer; the answer comes back by [`Issuer::handle_position`]. A lost one
-    /// needs no word: it is proposed again.
+pub enum IssuerOutput {
+    /// Propose this position to the ledger, and pass the reply to [`Issuer::handle_position`]. A
+    /// failure needs no handling, because the issuer proposes it again.
     Propose(Position),
-    /// To the edge named in it.
+    /// Send this answer to the edge that it names.
     Answer(LeaseAnswer),
-    /// To one connected edge.
+    /// Send a recall to one connected edge.
     Recall {
         /// The edge.
         to: Boot,
         /// The recall.
         recall: Recall,
     },
-    /// To the ledger's proposer: a `Tick`. An edge asks for a window that has not begun by the
-    /// replica's time, which stands still while nothing is written.
+    /// Propose a `Tick`. An edge has asked for a window that has not begun in ledger time, which
+    /// stands still while nothing is written.
     Tick,
 }
 
 /// Counts for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Units granted in all.
+pub struct IssuerStats {
+    /// The total of granted units.
     pub granted: Units,
     /// Units of lost slots that the ledger did not take back.
     pub stranded: Units,
     /// Recalls sent.
     pub recalls: u64,
-    /// Requests dropped because too many were held, or too long, for an epoch not applied yet.
+    /// The requests that were dropped while they waited for the replica, because there were too
+    /// many or they were too old.
     pub held_dropped: u64,
-    /// Lines that stated more surrendered than can have been their edge's.
+    /// The lines that surrendered more than their edge can have had.
     pub overstated: u64,
-    /// What looking after books took: how often one at rest, or something kept of an edge, was
-    /// looked at.
+    /// The work of maintenance: how many idle books and entries about edges it has visited.
     pub looked_at: u64,
 }
 
 struct SlotBook {
     epoch: Epoch,
-    accounts: Books,
-    /// Highest `lease_no` of each boot whose row was dropped.
+    accounts: SlotBooks,
+    /// For each boot, the highest `lease_no` whose row was dropped.
     watermarks: BTreeMap<Boot, LeaseNo>,
 }
 
@@ -121,44 +122,44 @@ pub struct Issuer {
     boot: Boot,
     slots: BTreeMap<Slot, SlotBook>,
     connected: BTreeSet<Boot>,
-    /// Those of them that speak edge protocol 1.
+    /// The connected edges that speak edge protocol 1.
     outdated: BTreeSet<Boot>,
-    /// When its node began to take connections, while it waits for edges to come.
+    /// When the node began to accept connections. It is `None` once the wait for edges is over.
     listens_since: Option<Mono>,
-    /// Accounts with a waiting row or a position under way.
+    /// The accounts that wait for the ledger or a recall, or that have a waiting row.
     busy: BTreeSet<AccountId>,
     /// Requests that wait for the replica, oldest first.
     held: VecDeque<(Mono, Lease)>,
-    outputs: VecDeque<Output>,
+    outputs: VecDeque<IssuerOutput>,
     news: News,
-    /// Accounts whose pools are to be returned together …
+    /// The accounts whose idle pools will be returned together.
     idle_pools: BTreeSet<AccountId>,
-    /// … and when some last were.
+    /// When idle pools were last returned.
     returned_at: Option<Mono>,
     positions: BTreeMap<(Slot, Epoch), BTreeMap<AccountId, PositionLine>>,
     recall_number: u64,
     routes_seen: u64,
     /// The last busy account served.
     busy_from: Option<AccountId>,
-    /// Slots that another issuer is to take, since when: see [`release`].
+    /// The slots that are being given to another issuer, and since when. See [`release`].
     releasing: BTreeMap<Slot, Mono>,
-    /// Slots that another has by now.
+    /// The slots that have moved to another issuer.
     deposed: BTreeMap<Slot, Deposed>,
-    /// When ledger time was last asked for.
+    /// When a `Tick` was last requested.
     tick_asked_at: Option<Mono>,
-    rounds: Rounds,
+    rounds: MaintenanceRounds,
     prefetch: Prefetch,
     lowered: Lowered,
     losses: LossCounter,
-    /// The slot whose numbers of edges are looked at next.
-    numbers_from: Option<Slot>,
-    /// [`Ledger::boots_fenced`] when the last look through those numbers began.
-    numbers_fenced: u64,
-    counts: Counts,
+    /// The slot at which the removal of fenced boots' watermarks continues.
+    watermarks_from: Option<Slot>,
+    /// The number of fenced boots when that removal last began.
+    watermarks_fenced: u64,
+    counts: IssuerStats,
 }
 
 impl Issuer {
-    /// The issuer of one boot of a node; it owns what the ledger says it owns.
+    /// Creates the issuer for one boot of a node. It learns its slots from the ledger.
     #[must_use]
     pub fn new(node: NodeId, boot: Boot) -> Self {
         Self {
@@ -181,19 +182,19 @@ impl Issuer {
             releasing: BTreeMap::new(),
             deposed: BTreeMap::new(),
             tick_asked_at: None,
-            rounds: Rounds::default(),
+            rounds: MaintenanceRounds::default(),
             prefetch: Prefetch::default(),
             lowered: Lowered::default(),
             losses: LossCounter::default(),
-            numbers_from: None,
-            numbers_fenced: 0,
-            counts: Counts::default(),
+            watermarks_from: None,
+            watermarks_fenced: 0,
+            counts: IssuerStats::default(),
         }
     }
 
     /// Counts since the start.
     #[must_use]
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> IssuerStats {
         self.counts
     }
 
@@ -214,7 +215,7 @@ impl Issuer {
         book.map_or(0, |book| book.available)
     }
 
-    /// Accounts this boot has a book of.
+    /// The accounts for which this issuer has a book.
     pub fn accounts(&self) -> impl Iterator<Item = &AccountId> {
         self.slots.values().flat_map(|slot| slot.accounts.keys())
     }
@@ -225,7 +226,7 @@ impl Issuer {
         self.listens_since = Some(now);
     }
 
-    /// An edge's connection to this node is up: recalls reach it.
+    /// Notes that an edge has connected, so that it gets recalls.
     pub fn handle_connected(&mut self, boot: Boot) {
         if self.connected.insert(boot) {
             self.lowered.handle_connected();
@@ -244,15 +245,17 @@ impl Issuer {
         !(self.outdated.contains(&boot) && account.needs_protocol_2())
     }
 
-    /// An edge's connection ended. Says nothing about what it holds: nothing is freed.
+    /// Notes that an edge has disconnected. Nothing is freed, because the edge may still hold
+    /// units.
     pub fn handle_disconnected(&mut self, boot: Boot) {
         self.connected.remove(&boot);
         self.outdated.remove(&boot);
         self.rounds.note_disconnected(self.connected.is_empty());
     }
 
-    /// An edge asks for units, or states what it surrendered. `None` while the request is held: for
-    /// an epoch or a boot that this replica has not applied yet.
+    /// Handles an edge's request for units, or its surrender. Returns `None` if this replica has
+    /// not applied the request's epoch or boot yet, in which case the answer comes from
+    /// [`Self::poll`].
     pub fn handle_lease(
         &mut self,
         now: Mono,
@@ -260,15 +263,15 @@ impl Issuer {
         lease: &Lease,
     ) -> Option<LeaseAnswer> {
         self.follow_routes(now, ledger);
-        let answer = self.judge(now, ledger, lease);
+        let answer = self.try_answer(now, ledger, lease);
         if answer.is_none() {
             self.hold(now, lease.clone());
         }
         answer
     }
 
-    /// The answer to a request; `None` if this replica cannot tell yet.
-    fn judge(&mut self, now: Mono, ledger: &Ledger, lease: &Lease) -> Option<LeaseAnswer> {
+    /// Answers a request. Returns `None` if this replica has not applied its epoch or boot yet.
+    fn try_answer(&mut self, now: Mono, ledger: &Ledger, lease: &Lease) -> Option<LeaseAnswer> {
         let newer = |s: &SlotLease| s.epoch > ledger.route(s.slot).epoch;
         match ledger.edge_boot(lease.boot) {
             EdgeBoot::NotYet => return None,
@@ -294,8 +297,9 @@ impl Issuer {
         Some(answer(ledger, lease.boot, slots))
     }
 
-    /// The lease part of a `Resolve`: opens rows of `accounts` (all of one slot) that are not open,
-    /// under `lease_no`, and grants. `None` where this node is not the slot's issuer.
+    /// Handles the lease part of a `Resolve`: opens a row under `lease_no` for each account that
+    /// has none, and grants units. Returns `None` if this node is not the issuer of the accounts'
+    /// slot.
     pub fn handle_resolve(
         &mut self,
         now: Mono,
@@ -341,7 +345,7 @@ impl Issuer {
         })
     }
 
-    /// The ledger answered a position.
+    /// Handles the ledger's reply to a position.
     pub fn handle_position(&mut self, now: Mono, ledger: &Ledger, reply: &PositionReply) {
         let PositionOutcome::Lines(lines) = &reply.outcome else {
             self.follow_routes(now, ledger);
@@ -395,12 +399,13 @@ impl Issuer {
         self.serve(now, ledger, slot, &held.account, None);
     }
 
-    /// The replica moved on: requests that were held and accounts that wait may be served now.
+    /// Call this after the replica has applied entries. It serves the requests and accounts that
+    /// waited for them.
     pub fn handle_applied(&mut self, now: Mono, ledger: &Ledger) {
         self.follow_routes(now, ledger);
         for (since, lease) in std::mem::take(&mut self.held) {
-            match self.judge(now, ledger, &lease) {
-                Some(answer) => self.outputs.push_back(Output::Answer(answer)),
+            match self.try_answer(now, ledger, &lease) {
+                Some(answer) => self.outputs.push_back(IssuerOutput::Answer(answer)),
                 None if now.since_ms(since) < HELD_MS => self.held.push_back((since, lease)),
                 None => self.counts.held_dropped = self.counts.held_dropped.saturating_add(1),
             }
@@ -408,10 +413,10 @@ impl Issuer {
         for account in self.next_busy() {
             self.serve(now, ledger, account.slot(), &account, None);
         }
-        self.bring_all_back(now, ledger);
+        self.repeat_deposed_returns(now, ledger);
     }
 
-    /// The next slice of busy accounts, round and round.
+    /// The next batch of busy accounts, in round-robin order.
     fn next_busy(&mut self) -> Vec<AccountId> {
         let after = self
             .busy_from
@@ -420,35 +425,35 @@ impl Issuer {
         let next: Vec<AccountId> = self
             .busy
             .range((after, Bound::Unbounded))
-            .take(BUSY_SLICE)
+            .take(BUSY_BATCH)
             .cloned()
             .collect();
-        if next.len() == BUSY_SLICE {
+        if next.len() == BUSY_BATCH {
             self.busy_from = next.last().cloned();
         }
         next
     }
 
-    /// Time went on: repeats, recalls that ended, idle pools, silent rows. To be called every 50 to
-    /// 100 ms.
+    /// Does the periodic work: retries, recall timeouts and maintenance. Call this every 50 to 100
+    /// ms.
     pub fn handle_timeout(&mut self, now: Mono, ledger: &Ledger) {
         self.take_back_released(now);
         self.handle_applied(now, ledger);
         let looked_at = &mut self.counts.looked_at;
-        let at_rest = self.rounds.next_at_rest(&self.slots, ledger, looked_at);
-        let in_use = self.rounds.next_in_use(now, &self.slots, ledger);
-        for account in at_rest.into_iter().chain(in_use) {
-            self.care(now, ledger, &account);
+        let idle = self.rounds.next_idle(&self.slots, ledger, looked_at);
+        let active = self.rounds.next_active(now, &self.slots, ledger);
+        for account in idle.into_iter().chain(active) {
+            self.maintain(now, ledger, &account);
         }
-        self.forget_numbers(ledger);
+        self.forget_watermarks(ledger);
         self.take_back_lowered(now, ledger);
         self.return_idle_pools(now, ledger);
         self.count_losses(now, ledger);
         self.prefetch(now, ledger);
     }
 
-    /// What is to be done; positions come together per slot, news per edge.
-    pub fn poll(&mut self) -> Option<Output> {
+    /// Returns the next action for the driver. Positions are batched by slot, and updates by edge.
+    pub fn poll(&mut self) -> Option<IssuerOutput> {
         if let Some(((slot, epoch), mut lines)) = self.positions.pop_first() {
             let mut batch = Vec::new();
             let mut bytes: usize = 0;
@@ -462,19 +467,19 @@ impl Issuer {
             if !lines.is_empty() {
                 self.positions.insert((slot, epoch), lines);
             }
-            return Some(Output::Propose(Position {
+            return Some(IssuerOutput::Propose(Position {
                 slot,
                 epoch,
                 lines: batch,
             }));
         }
-        // Before recalls: one that overtakes a grant has to be repeated.
-        let news = self.news.pop().map(Output::Answer);
+        // Grants go before recalls, because a recall that overtakes a grant has to be repeated.
+        let news = self.news.pop().map(IssuerOutput::Answer);
         news.or_else(|| self.outputs.pop_front())
     }
 
-    /// Keeps a request until the replica can judge it. The oldest makes room: of the same boot, so
-    /// that one edge cannot crowd out the others, then of all.
+    /// Keeps a request until the replica can answer it. If there is no room, the same boot's oldest
+    /// request is dropped first, so that one edge cannot displace the others.
     fn hold(&mut self, now: Mono, lease: Lease) {
         let size = |lease: &Lease| {
             let lines = lease.slots.iter().map(|slot| slot.lines.len());
@@ -504,7 +509,7 @@ impl Issuer {
         (route.owner == Some((self.node, self.boot))).then_some(route.epoch)
     }
 
-    /// Books of slots that have another owner or epoch by now are nothing to lease from.
+    /// Follows changes of the slot table. Leasing stops for slots that have a new owner or epoch.
     fn follow_routes(&mut self, now: Mono, ledger: &Ledger) {
         if self.routes_seen == ledger.routes_index() {
             return;
@@ -529,12 +534,12 @@ impl Issuer {
             }
         }
         for route in ledger.routes().filter(|route| route.owner == me) {
-            // Also where nothing is leased: once the slot has gone, edges may hand in what they
-            // carry.
+            // Even a slot without leases needs a book, because edges may surrender carried units
+            // after it has moved.
             let book = self.slots.entry(route.slot);
             book.or_insert_with(|| SlotBook {
                 epoch: route.epoch,
-                accounts: Books::default(),
+                accounts: SlotBooks::default(),
                 watermarks: BTreeMap::new(),
             });
         }
@@ -579,18 +584,19 @@ impl Issuer {
         SlotAnswer { slot, outcome }
     }
 
-    fn ask_for_time(&mut self, now: Mono) {
+    fn request_tick(&mut self, now: Mono) {
         let is_due = |at: Mono| now.since_ms(at) >= TICK_PAUSE_MS;
         if self.tick_asked_at.is_none_or(is_due) {
             self.tick_asked_at = Some(now);
-            self.outputs.push_back(Output::Tick);
+            self.outputs.push_back(IssuerOutput::Tick);
         }
     }
 
-    /// One line: takes it into the book, serves the account, answers. A line of an opening older
-    /// than the row's is answered `stale`, too: late copies are ignored by the edge, but one that
-    /// is still at that number (a `Resolve` opened a later one behind its back) would else ask in
-    /// vain for ever.
+    /// Records one line in the book, serves the account, and returns the answer.
+    ///
+    /// A line with an older lease number than the row's is answered with `stale`. The edge ignores
+    /// that for a late duplicate. But an edge that still uses the number, because a `Resolve`
+    /// opened a later one without its knowledge, would otherwise never get units.
     fn lease_line(
         &mut self,
         now: Mono,
@@ -604,7 +610,7 @@ impl Issuer {
         let book = book.and_then(|slot_book| slot_book.accounts.get(&line.account));
         let lapses = window == WindowState::Over && line.surrendered_total > 0;
         if book.is_some_and(|book| lapses || book.lacks_grants_of(boot, line)) {
-            self.care(now, ledger, &line.account);
+            self.maintain(now, ledger, &line.account);
         }
         let bare = |state| AnswerLine {
             account: line.account.clone(),
@@ -617,22 +623,22 @@ impl Issuer {
         };
         if window == WindowState::Ahead {
             if line.closing {
-                // Nothing was had of it yet.
+                // Nothing has been granted for this window yet.
                 return Some(bare(LeaseState::Closed));
             }
-            self.ask_for_time(now);
+            self.request_tick(now);
             return Some(bare(LeaseState::Pending));
         }
         let limit = ledger.limit(&line.account);
         let slot_book = self.slots.get_mut(&slot)?;
         let row = ledger.account(&line.account);
-        // What is out of a window that is over lapses: nothing is to be taken back.
+        // The outstanding units of a window that is over lapse, so they are not taken back.
         let may_return = window == WindowState::Open && row.is_some_and(|row| row.out > 0);
         if limit.is_none() && !may_return && slot_book.accounts.get(&line.account).is_none() {
-            // Where nothing is to be had and nothing can come back, no book is made: what a hostile
-            // edge can fill is bounded by the catalog and, for users, by the rows that the ledger
-            // has for them (`ledger::crowd`). There is no row to drop either, so who ends its
-            // opening has ended it; told anything else, it would say so again for ever.
+            // No book is created if no units can be granted or returned. The number of books is
+            // then bounded by the catalog and by the ledger's limit on per-user accounts, whatever
+            // an edge sends. A closing line is confirmed, because its edge would repeat it for
+            // ever.
             return Some(bare(if line.closing {
                 LeaseState::Closed
             } else {
@@ -640,7 +646,7 @@ impl Issuer {
             }));
         }
         let watermark = slot_book.watermarks.entry(boot).or_default();
-        // The replica that told this epoch has every unit that former ones let out.
+        // A replica that has applied this epoch knows all units that earlier epochs acquired.
         let book = slot_book
             .accounts
             .open(&line.account, row.map_or(0, |row| row.out));
@@ -654,19 +660,19 @@ impl Issuer {
             })
         };
         match book.take_line(now, boot, line, watermark) {
-            Opening::Stale => {
+            LeaseMatch::Stale => {
                 self.serve(now, ledger, slot, &line.account, None);
                 return Some(bare(LeaseState::Stale));
             }
-            Opening::Ended(granted_total, surrendered_total) => {
+            LeaseMatch::Ended(granted_total, surrendered_total) => {
                 book.note_last_answer(line, granted_total);
                 self.serve(now, ledger, slot, &line.account, None);
                 return Some(ended(granted_total, surrendered_total));
             }
-            Opening::Overstated => {
+            LeaseMatch::Overstated => {
                 self.counts.overstated = self.counts.overstated.saturating_add(1);
             }
-            Opening::Row => {}
+            LeaseMatch::Row => {}
         }
         if line.closing {
             let (granted_total, surrendered_total) = book.close_row(boot, watermark);
@@ -688,7 +694,7 @@ impl Issuer {
 pub struct ResolveLease<'a> {
     /// The asking edge.
     pub boot: Boot,
-    /// The opening for rows not yet open.
+    /// The lease number for rows that are not open yet.
     pub lease_no: LeaseNo,
     /// Units wanted of each account.
     pub want: Units,

@@ -10,11 +10,11 @@ use crate::protocol::message::{
 };
 use std::collections::{BTreeMap, VecDeque};
 
-/// A line beside its account's name, with its slot's part, every number at its widest.
+/// The largest encoded size of a line and its slot's header, without the account's name.
 const LINE_BYTES: usize = 112;
 
-/// What is gathered for one edge.
-struct Bundle {
+/// The lines that are waiting to be sent to one edge.
+struct EdgeNotices {
     revision: Revision,
     slots: BTreeMap<(Slot, Epoch), Vec<AnswerLine>>,
     lines: usize,
@@ -24,12 +24,13 @@ struct Bundle {
 /// Updates that are waiting to be pushed, grouped by edge.
 #[derive(Default)]
 pub(super) struct News {
-    open: BTreeMap<Boot, Bundle>,
+    open: BTreeMap<Boot, EdgeNotices>,
     full: VecDeque<LeaseAnswer>,
 }
 
 impl News {
-    /// Adds a line, judged at a revision of the catalog. Lines of one account keep their order.
+    /// Adds a line that was computed at this revision of the catalog. The lines of one account keep
+    /// their order.
     pub(super) fn add(
         &mut self,
         (boot, revision): (Boot, Revision),
@@ -37,7 +38,7 @@ impl News {
         line: AnswerLine,
     ) {
         let bytes = line.account.as_str().len().saturating_add(LINE_BYTES);
-        let has_room = |bundle: &Bundle| {
+        let has_room = |bundle: &EdgeNotices| {
             bundle.revision == revision
                 && bundle.lines < LEASE_LINES_MAX
                 && bundle.bytes.saturating_add(bytes) <= LEASE_BYTES_MAX
@@ -47,7 +48,7 @@ impl News {
         {
             self.full.push_back(bundle.close(boot));
         }
-        let bundle = self.open.entry(boot).or_insert_with(|| Bundle {
+        let bundle = self.open.entry(boot).or_insert_with(|| EdgeNotices {
             revision,
             slots: BTreeMap::new(),
             lines: 0,
@@ -68,7 +69,7 @@ impl News {
     }
 }
 
-impl Bundle {
+impl EdgeNotices {
     fn close(self, boot: Boot) -> LeaseAnswer {
         let part = |((slot, epoch), lines)| SlotAnswer {
             slot,

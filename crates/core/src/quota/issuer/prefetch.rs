@@ -126,7 +126,7 @@ impl Issuer {
         let Some(books) = self.slots.get_mut(&slot).map(|slot| &mut slot.accounts) else {
             return;
         };
-        let has_room = books.in_use().len().saturating_add(books.reserves()) < SLOT_BOOKS_MAX;
+        let has_room = books.active().len().saturating_add(books.reserves()) < SLOT_BOOKS_MAX;
         if units > 0 && has_room && books.get(account).is_none() {
             let out = ledger.account(account).map_or(0, |row| row.out);
             books.open(account, out).asked = Some((units, now));

@@ -16,7 +16,7 @@ use crate::planted::planted;
 const RELEASE_MS: u64 = 2000;
 
 impl Issuer {
-    /// Leases nothing more of these slots and returns their pools.
+    /// Stops leasing for these slots, and returns their pools to the ledger.
     pub fn release(&mut self, now: Mono, ledger: &Ledger, slots: impl IntoIterator<Item = Slot>) {
         self.follow_routes(now, ledger);
         for slot in slots {
@@ -36,14 +36,14 @@ impl Issuer {
     /// Proposes again every return that the ledger has not confirmed. Call this before the node stops,
     /// because no later timeout repeats a position that was dropped.
     pub fn repeat_returns(&mut self) {
-        let books = self.slots.values().flat_map(|slot| slot.accounts.in_use());
+        let books = self.slots.values().flat_map(|slot| slot.accounts.active());
         let open = books.filter(|(_, book)| book.unreturned() > 0);
         for account in Vec::from_iter(open.map(|(account, _)| account.clone())) {
             self.propose(account.slot(), &account);
         }
     }
 
-    /// Whether any slot is released and still this boot's.
+    /// True if this boot still owns a slot that it has released.
     #[must_use]
     pub fn is_releasing(&self) -> bool {
         !self.releasing.is_empty()
@@ -56,13 +56,13 @@ impl Issuer {
         ledger.routes().filter(|route| route.owner == me).count()
     }
 
-    /// Released slots that the ledger has everything of that was in their pools.
+    /// The released slots whose pools the ledger has taken back completely.
     pub fn released(&self) -> impl Iterator<Item = Slot> {
         let is_empty = |slot: &Slot| {
             let book = self.slots.get(slot);
             let mut books = book
                 .into_iter()
-                .flat_map(|book| book.accounts.in_use().values());
+                .flat_map(|book| book.accounts.active().values());
             books.all(|book| book.available == 0 && book.unreturned() == 0)
         };
         self.releasing.keys().copied().filter(is_empty)

@@ -1,13 +1,13 @@
 //! Decides what to do next for an account: grant, acquire, recall, refuse, return or drop.
 //!
 //! [`Issuer::serve`] runs after every event that touches an account, and is the only place that
-//! makes this decision. [`Issuer::care`] does the periodic maintenance. The book maintains its
+//! makes this decision. [`Issuer::maintain`] does the periodic maintenance. The book maintains its
 //! invariant whatever is decided here.
 
-use super::book::{Book, Row};
-use super::care::POOL_IDLE_MS;
+use super::book::{Book, EdgeLease};
+use super::maintenance::POOL_IDLE_MS;
 use super::reserve::ahead;
-use super::{CONNECTING_MS, Issuer, Output};
+use super::{CONNECTING_MS, Issuer, IssuerOutput};
 use crate::base::ids::{Boot, Slot, Units};
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
@@ -16,13 +16,13 @@ use crate::planted::planted;
 use crate::protocol::message::{AnswerLine, LeaseState, Recall};
 use std::collections::BTreeSet;
 
-/// Of a limit, at most this part may stay with edges that are asked to hand in (0.1 %): what is
-/// usable before the first refusal is P3's other 99.9 %.
+/// After a recall, all edges together keep at most one part in this many of the limit. This is why
+/// 99.9% of a quota is usable before the first refusal (promise P3).
 const KEEP_PART: Units = 1000;
-/// An unanswered position is proposed again after this.
+/// An unanswered position is proposed again after this long.
 const POSITION_REPEAT_MS: u64 = 500;
 
-/// Whether an answer ends a wait without units.
+/// True if this answer refuses the waiting checks.
 pub(super) fn is_refusal(state: LeaseState) -> bool {
     match state {
         LeaseState::NoneNow | LeaseState::NoneForGood | LeaseState::NoLimit => true,
@@ -35,8 +35,9 @@ pub(super) fn is_refusal(state: LeaseState) -> bool {
 }
 
 impl Issuer {
-    /// Brings an account forward: takes the replica's word, grants, acquires, recalls, and tells
-    /// every row whose standing changed, except `asking`, which gets its answer from the caller.
+    /// Does whatever an account needs now: reads its totals from the replica, then grants, acquires
+    /// and recalls. Every edge whose row has changed is told, except `asking`, which the caller
+    /// answers.
     pub(super) fn serve(
         &mut self,
         now: Mono,
@@ -53,11 +54,11 @@ impl Issuer {
             return;
         };
         self.rounds
-            .look_by(now.plus_ms(POOL_IDLE_MS), account, book);
+            .visit_by(now.plus_ms(POOL_IDLE_MS), account, book);
         let stored = ledger.account(account).copied().unwrap_or_default();
         if stored.epoch == epoch {
-            // Within its own epoch the replica's total counts as an answer: a late duplicate of a
-            // position may have been granted more than the answer that came.
+            // The replica's total counts like a reply, because a late duplicate of a position may
+            // have acquired more than the reply said.
             book.take_acquired(now, stored.acquired_total);
             book.returned_known = book.returned_known.max(stored.returned_total);
         }
@@ -116,7 +117,7 @@ impl Issuer {
             .book_of(slot, account)
             .is_some_and(|book| book.is_unused())
         {
-            self.look_by(now, account);
+            self.visit_by(now, account);
         }
         self.note_busy(slot, account);
     }
@@ -133,7 +134,8 @@ impl Issuer {
         self.note_busy(slot, account);
     }
 
-    /// Busy accounts are looked at whenever the replica or the time moved.
+    /// Updates the set of busy accounts, which are served after every applied entry and every
+    /// timeout.
     pub(super) fn note_busy(&mut self, slot: Slot, account: &AccountId) {
         let book = self
             .slots
@@ -220,7 +222,7 @@ impl Issuer {
         if book.recall.end(now, &self.connected) {
             return;
         }
-        // Without a limit there is nothing to recall for: the answer is `no_limit`.
+        // An account without a limit needs no recall, because it is answered with `no_limit`.
         let (Some(first), Some(scale)) = (book.first_waiting(room.saturating_add(out)), scale)
         else {
             return;
@@ -261,7 +263,7 @@ impl Issuer {
                 number,
                 keep,
             };
-            self.outputs.push_back(Output::Recall { to, recall });
+            self.outputs.push_back(IssuerOutput::Recall { to, recall });
         }
         book.recall.begin(now, (number, keep), first, targets);
         if awaits_edges {
@@ -269,7 +271,8 @@ impl Issuer {
         }
     }
 
-    /// Sends news to rows that were served, and the last word to those that wait in vain.
+    /// Sends updates to the edges that were served, and refusals to those that cannot get their
+    /// units.
     fn tell(
         &mut self,
         ledger: &Ledger,
@@ -282,10 +285,12 @@ impl Issuer {
             return;
         };
         let most = most(ledger, account);
-        let in_vain = |boot, row: &Row| {
+        let is_unserved = |boot, row: &EdgeLease| {
             book.asked.is_none() && (row.missing() > most || !book.recall.decides(boot))
         };
-        let waiting = book.waiting().filter(|(boot, row)| in_vain(**boot, row));
+        let waiting = book
+            .waiting()
+            .filter(|(boot, row)| is_unserved(**boot, row));
         let told: BTreeSet<Boot> = waiting
             .map(|(boot, _)| *boot)
             .chain(served.iter().copied())
@@ -296,7 +301,7 @@ impl Issuer {
         }
     }
 
-    /// Says to an edge where its row stands, if it has one.
+    /// Sends an edge the state of its row, if it has one.
     pub(super) fn tell_row(
         &mut self,
         ledger: &Ledger,
@@ -318,7 +323,7 @@ impl Issuer {
         }
     }
 
-    /// Where a row stands.
+    /// The state of an edge's row, as a line of an answer.
     pub(super) fn answer_line(
         &self,
         ledger: &Ledger,
@@ -360,7 +365,7 @@ impl Issuer {
     }
 }
 
-/// All that any edge can have of an account: what the ledger can still give, and what is out.
+/// The most units that any edge could get: the room in the ledger plus all outstanding units.
 fn most(ledger: &Ledger, account: &AccountId) -> Units {
     let stored = ledger.account(account).copied().unwrap_or_default();
     let room = ledger.limit(account).map_or(0, |limit| stored.room(limit));

@@ -6,15 +6,16 @@ use crate::protocol::command::LINES_MAX;
 use crate::protocol::message::{LEASE_BYTES_MAX, LEASE_LINES_MAX, Lease, LeaseLine, SlotLease};
 use std::collections::BTreeMap;
 
-/// A line beside its account's name: the name's length, six numbers and a flag. A line of the
-/// answer has fewer.
+/// The largest encoded size of a line without its account's name: a length, six numbers and a flag.
+/// A line of the answer is smaller.
 const LINE_BYTES: usize = 64;
-/// A slot's part beside its lines, at its widest: where the answer names another owner.
+/// The largest encoded size of a slot's header, which is that of an answer that names another
+/// owner.
 const SLOT_BYTES: usize = 48;
 
-/// What is gathered for one node.
+/// The lines that are waiting to be sent to one node.
 #[derive(Default)]
-struct Bundle {
+struct LeaseBundle {
     slots: BTreeMap<Slot, SlotLease>,
     lines: usize,
     bytes: usize,
@@ -23,12 +24,12 @@ struct Bundle {
 /// Lease lines that are waiting to be sent, grouped by node.
 pub(super) struct Bundles {
     boot: Boot,
-    open: BTreeMap<NodeId, Bundle>,
+    open: BTreeMap<NodeId, LeaseBundle>,
     full: Vec<(NodeId, Lease)>,
 }
 
 impl Bundles {
-    /// No lines yet, of an edge's boot.
+    /// Creates an empty set of messages for an edge's boot.
     pub(super) fn new(boot: Boot) -> Self {
         Self {
             boot,
@@ -47,7 +48,7 @@ impl Bundles {
         bundle.push((slot, epoch), line);
     }
 
-    /// Every message, each node's in the order of its lines.
+    /// Returns all messages. Those for one node keep the order of their lines.
     pub(super) fn close(self) -> impl Iterator<Item = (NodeId, Lease)> {
         let boot = self.boot;
         let rest = self
@@ -58,7 +59,7 @@ impl Bundles {
     }
 }
 
-impl Bundle {
+impl LeaseBundle {
     fn bytes_with(&self, slot: Slot, line: &LeaseLine) -> usize {
         let slot_bytes = if self.slots.contains_key(&slot) {
             0
@@ -76,7 +77,7 @@ impl Bundle {
             .slots
             .get(&slot)
             .is_some_and(|part| part.lines.len() == LINES_MAX);
-        // The head of the message is no longer than that of a slot's part.
+        // The message's own header is no larger than a slot's.
         let bytes_max = LEASE_BYTES_MAX.saturating_sub(SLOT_BYTES);
         !part_is_full && self.lines < LEASE_LINES_MAX && self.bytes_with(slot, line) <= bytes_max
     }

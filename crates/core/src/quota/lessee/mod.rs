@@ -16,40 +16,38 @@
 //!   the units in the cell are declared as `carried`.
 
 mod bundle;
-mod last_word;
 mod observe;
 mod row;
 mod rows;
+mod unanswered;
 mod unsent;
-
-pub use crate::protocol::message::{LEASE_BYTES_MAX, LEASE_LINES_MAX};
 
 use crate::base::ids::{Boot, Epoch, LeaseNo, NodeId, Revision, Slot, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::planted::planted;
 use crate::protocol::message::{
-    AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, Route, SlotAnswer,
-    SlotLease, SlotOutcome,
+    AnswerLine, Held, LEASE_LINES_MAX, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, Route,
+    SlotAnswer, SlotLease, SlotOutcome,
 };
 use bundle::Bundles;
-use row::Row;
-use rows::Rows;
+use row::LeasedAccount;
+use rows::LeasedAccounts;
 use std::collections::{BTreeMap, VecDeque};
 use unsent::Unsent;
 
-/// What the lessee needs of a cell. The driver's own checks use it at the same time.
-pub trait Cell {
+/// The operations that the lessee needs from a cell. Checks may use the cell at the same time.
+pub trait LesseeCell {
     /// Adds granted units.
     fn deposit(&self, units: Units);
     /// Removes at most `at_most` unused units, and returns how many it removed.
     fn withdraw(&self, at_most: Units) -> Units;
-    /// Units there to spend.
+    /// The units that checks can spend.
     fn free(&self) -> Units;
-    /// Units spent since the cell was made; never falls.
+    /// The units that were spent since the cell was created. This never decreases.
     fn used(&self) -> Units;
-    /// Units that came into the cell and are neither spent nor withdrawn: what is free, and what
-    /// requests under way have in hand. Never less than that.
+    /// An upper bound on the units that are neither spent nor withdrawn: the free units, plus those
+    /// that running requests hold.
     fn held(&self) -> Units {
         self.free()
     }
@@ -62,7 +60,8 @@ pub trait Cell {
     fn overage_cap(&self) -> Units {
         0
     }
-    /// What a check that finds too little is refused by without asking; `None`: it asks.
+    /// Sets the refusal that a check gets at once if the cell has too few units. With `None`, such
+    /// a check asks the issuer.
     fn set_refusal(&self, refusal: Option<Refusal>);
 }
 
@@ -71,43 +70,44 @@ pub trait Cell {
 pub struct Refusal {
     /// What the issuer said: `NoneNow`, `NoneForGood` or `NoLimit`.
     pub state: LeaseState,
-    /// Until when; `None`: until the catalog changes.
+    /// When the refusal expires. `None` means that it lasts until the catalog changes.
     pub until: Option<Mono>,
-    /// What could not be had beyond what the cell held, and what it handed in since; at least 1. A
-    /// check that lacks less asks. 1 where nothing is left at all.
+    /// The smallest shortfall that is refused. A check that lacks fewer units asks the issuer. It
+    /// includes the units that were surrendered since the refusal, and is 1 if nothing is left.
     pub need: Units,
 }
 
 impl Refusal {
-    /// Whether it refuses, at `now`, a check that lacks so many units beyond what the cell holds.
+    /// True if this refuses a check that needs `lacking` more units than the cell holds.
     #[must_use]
     pub fn refuses(&self, now: Mono, lacking: Units) -> bool {
         lacking >= self.need && self.until.is_none_or(|until| now < until)
     }
 }
 
-/// What a lessee wants done.
+/// An action that the lessee's driver must carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Output {
-    /// To a node.
+pub enum LesseeOutput {
+    /// Send a lease request to a node.
     Lease {
         /// The node that owns the slots.
         to: NodeId,
         /// The request.
         lease: Lease,
     },
-    /// To the node that recalled, after the leases queued before it.
+    /// Send the answer to a recall. It must follow the lease requests that were returned before it.
     Held {
         /// The node.
         to: NodeId,
         /// The answer.
         held: Held,
     },
-    /// This boot is fenced: the driver opens again (with its journal's lock) or stops.
+    /// This boot is fenced. The driver must reopen its session while it holds the journal's lock,
+    /// or stop.
     Fenced,
 }
 
-/// What becomes of an account that the driver looked at.
+/// What [`Lessee::let_go`] should do with an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Checks may still spend from it.
@@ -125,14 +125,14 @@ const REFUSAL_MS: u64 = 1000;
 
 /// Counts for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct LesseeStats {
     /// Lease requests sent.
     pub leases: u64,
-    /// Units granted and taken in.
+    /// Units that were granted and deposited.
     pub granted: Units,
     /// Units surrendered.
     pub surrendered: Units,
-    /// Numbers drawn again for a new epoch or a stale row.
+    /// How often a row got a new lease number because of a new epoch or a `stale` answer.
     pub redrawn: u64,
 }
 
@@ -141,30 +141,30 @@ pub struct Counts {
 pub struct Lessee<C> {
     boot: Boot,
     last_lease_no: LeaseNo,
-    /// The highest number that grants of a dropped row were taken under: a late copy of a
-    /// `Resolve`'s answer up to it opens nothing again.
+    /// The highest lease number under which a dropped row received grants. A late duplicate of a
+    /// `Resolve`'s answer with this or a lower number is not accepted again.
     let_go_no: LeaseNo,
-    rows: Rows<C>,
+    rows: LeasedAccounts<C>,
     routes: BTreeMap<Slot, Route>,
     /// How many of those routes name each node.
     slots_of: BTreeMap<NodeId, usize>,
-    /// Slots of which units were counted before a write-off, and under which epoch: what issuers of
-    /// before it grant may have been written off. So may the grants of `Resolve`s up to the number.
+    /// For each slot that had a census, its epoch and the last lease number at that time. Grants of
+    /// earlier epochs, and of `Resolve`s up to that number, may have been written off.
     counted: BTreeMap<Slot, (Epoch, LeaseNo)>,
-    /// Rows with something to say.
+    /// The accounts that have a message to send.
     unsent: Unsent,
     revision: Revision,
-    /// When accounts were last asked for ahead.
+    /// When units were last requested ahead of demand.
     ahead_at: Option<Mono>,
     /// See [`Lessee::next_observation`].
     observe_at: Option<Mono>,
-    /// After [`Lessee::surrender_all`]: what answers bring is handed in at once.
+    /// True after [`Lessee::surrender_all`]. Units that still arrive are then surrendered at once.
     leaving: bool,
-    outputs: VecDeque<Output>,
-    counts: Counts,
+    outputs: VecDeque<LesseeOutput>,
+    counts: LesseeStats,
 }
 
-impl<C: Cell> Lessee<C> {
+impl<C: LesseeCell> Lessee<C> {
     /// The lessee of one boot of an edge, with no accounts and no routes.
     #[must_use]
     pub fn new(boot: Boot) -> Self {
@@ -172,7 +172,7 @@ impl<C: Cell> Lessee<C> {
             boot,
             last_lease_no: LeaseNo(0),
             let_go_no: LeaseNo(0),
-            rows: Rows::new(),
+            rows: LeasedAccounts::new(),
             routes: BTreeMap::new(),
             slots_of: BTreeMap::new(),
             counted: BTreeMap::new(),
@@ -182,7 +182,7 @@ impl<C: Cell> Lessee<C> {
             observe_at: None,
             leaving: false,
             outputs: VecDeque::new(),
-            counts: Counts::default(),
+            counts: LesseeStats::default(),
         }
     }
 
@@ -194,7 +194,7 @@ impl<C: Cell> Lessee<C> {
 
     /// Counts since the start.
     #[must_use]
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> LesseeStats {
         self.counts
     }
 
@@ -221,15 +221,18 @@ impl<C: Cell> Lessee<C> {
         owners.map(|(node, _)| *node)
     }
 
-    /// Draws the number for a `Resolve`: rows it opens bind to it.
+    /// Returns a new lease number for a `Resolve`. The rows that the `Resolve` opens use this
+    /// number.
     pub fn draw(&mut self) -> LeaseNo {
         self.last_lease_no = self.last_lease_no.next();
         self.last_lease_no
     }
 
-    /// Opens an account with the driver's cell; one that is open keeps its own. To be called for
-    /// every account that a `Resolve` named, open or not, before its answer's lease part is handed
-    /// in: with `resolved`, that `Resolve`'s number, a row without any answer yet binds to it.
+    /// Opens an account with the driver's cell. An account that is already open keeps its cell.
+    ///
+    /// Call this for every account that a `Resolve` named, before passing on the lease part of its
+    /// answer. `resolved` is that `Resolve`'s lease number, which a row adopts if it has had no
+    /// answer yet.
     pub fn open(&mut self, now: Mono, account: &AccountId, cell: C, resolved: Option<LeaseNo>) {
         if let Some(row) = self.rows.get_mut(account) {
             row.begin(now);
@@ -240,7 +243,7 @@ impl<C: Cell> Lessee<C> {
         }
         let counted = self.counted.get(&account.slot());
         let counted_no = counted.map_or(LeaseNo(0), |(_, lease_no)| *lease_no);
-        let mut row = Row::new(now, cell, self.let_go_no.max(counted_no));
+        let mut row = LeasedAccount::new(now, cell, self.let_go_no.max(counted_no));
         if let Some(resolved) = resolved {
             row.offer(resolved);
         }
@@ -273,16 +276,16 @@ impl<C: Cell> Lessee<C> {
             false
         });
         for account in idle {
-            self.hand_in(&account);
+            self.surrender_account(&account);
         }
         dropped
     }
 
-    /// Opens the account that follows `before` in the next window, which begins at `start`, and
-    /// asks for as much as the demand of the one before says: so that no check waits when it
+    /// Opens the account `next`, which follows `before` in the window that begins at `start`. It
+    /// requests units for the demand that `before` had, so that no check waits when the window
     /// begins.
     pub fn open_next(&mut self, before: &AccountId, next: &AccountId, cell: C, start: Mono) {
-        let Some(habit) = self.rows.get(before).map(Row::habit) else {
+        let Some(demand_profile) = self.rows.get(before).map(LeasedAccount::demand_profile) else {
             return;
         };
         planted!(rest_carried_into_the_next_window, {
@@ -290,14 +293,14 @@ impl<C: Cell> Lessee<C> {
                 cell.deposit(row.cell.withdraw(Units::MAX));
             }
         });
-        // It counts as used until then.
+        // The account does not count as idle before its window begins.
         self.open(start, next, cell, None);
         planted!(next_window_opened_without_units, {
             self.bound_row(next);
             return;
         });
         if let Some(row) = self.bound_row(next)
-            && row.wish(habit)
+            && row.request_ahead(demand_profile)
         {
             self.unsent.insert(next.clone(), Mono(0));
         }
@@ -305,7 +308,7 @@ impl<C: Cell> Lessee<C> {
 
     /// The row of an account, with an opening started if it has none. Returns `None` while the
     /// issuer is unknown.
-    fn bound_row(&mut self, account: &AccountId) -> Option<&mut Row<C>> {
+    fn bound_row(&mut self, account: &AccountId) -> Option<&mut LeasedAccount<C>> {
         let row = self.rows.get_mut(account)?;
         if row.unbound() {
             let epoch = self.routes.get(&account.slot())?.epoch;
@@ -317,7 +320,7 @@ impl<C: Cell> Lessee<C> {
         Some(row)
     }
 
-    /// A check found less than `need` units in the cell: ask for more.
+    /// Asks for more units, because a check found fewer than `need` in the cell.
     pub fn handle_want(&mut self, now: Mono, account: &AccountId, need: Units) {
         if let Some(row) = self.bound_row(account)
             && row.want(now, need)
@@ -327,8 +330,9 @@ impl<C: Cell> Lessee<C> {
         }
     }
 
-    /// The slot table, or a part of it: lower epochs than known are ignored; rows of a slot with a
-    /// higher one draw new numbers, carrying what is in their cells.
+    /// Handles the slot table or a part of it, and ignores epochs that are not newer than the known
+    /// ones. The rows of a slot with a new epoch get new lease numbers, and carry the units in
+    /// their cells.
     pub fn handle_routes(&mut self, now: Mono, routes: &[Route]) {
         for route in routes {
             let known = self
@@ -345,12 +349,12 @@ impl<C: Cell> Lessee<C> {
                     let slots = self.slots_of.entry(node).or_default();
                     *slots = slots.saturating_add(1);
                 }
-                self.redraw_slot(now, route);
+                self.renumber_slot(now, route);
             }
         }
     }
 
-    fn redraw_slot(&mut self, now: Mono, route: &Route) {
+    fn renumber_slot(&mut self, now: Mono, route: &Route) {
         for (account, row) in self.rows.of_slot_mut(route.slot) {
             if row.unbound() {
                 continue;
@@ -366,12 +370,13 @@ impl<C: Cell> Lessee<C> {
             let accounts = self.rows.of_slot_mut(route.slot);
             let accounts: Vec<AccountId> = accounts.map(|(account, _)| account.clone()).collect();
             for account in accounts {
-                self.hand_in_if_leaving(&account);
+                self.surrender_if_leaving(&account);
             }
         }
     }
 
-    /// The catalog reached a revision: refusals computed below it are void.
+    /// Handles a new revision of the catalog, which ends all refusals that are based on an older
+    /// one.
     pub fn handle_revision(&mut self, revision: Revision) {
         if revision > self.revision {
             self.revision = revision;
@@ -382,7 +387,7 @@ impl<C: Cell> Lessee<C> {
         }
     }
 
-    /// An issuer's answer, or its news; `from` is the node at the other end of the connection.
+    /// Handles an issuer's answer or update. `from` is the node at the other end of the connection.
     pub fn handle_answer(&mut self, now: Mono, from: (NodeId, Boot), answer: &LeaseAnswer) {
         if answer.boot != self.boot {
             return;
@@ -392,7 +397,7 @@ impl<C: Cell> Lessee<C> {
         }
     }
 
-    /// The lease part of a `Resolve`'s answer, or of a [`LeaseAnswer`].
+    /// Handles the part of a [`LeaseAnswer`] or of a `Resolve`'s answer that concerns one slot.
     pub fn handle_slot_answer(
         &mut self,
         now: Mono,
@@ -401,7 +406,7 @@ impl<C: Cell> Lessee<C> {
         part: &SlotAnswer,
     ) {
         match &part.outcome {
-            SlotOutcome::Fenced => self.outputs.push_back(Output::Fenced),
+            SlotOutcome::Fenced => self.outputs.push_back(LesseeOutput::Fenced),
             SlotOutcome::WrongEpoch(route) => self.handle_routes(now, &[*route]),
             SlotOutcome::Lines { epoch, lines } => {
                 // A node that answers for an epoch owns it, so this may be the first news of a
@@ -422,7 +427,7 @@ impl<C: Cell> Lessee<C> {
                     }
                     for line in lines {
                         if let Some(row) = self.rows.get_mut(&line.account) {
-                            row.note_crossed(*epoch, line.lease_no, true);
+                            row.note_unadopted_resolve(*epoch, line.lease_no, true);
                         }
                         self.take_late_grant(*epoch, line);
                     }
@@ -439,14 +444,14 @@ impl<C: Cell> Lessee<C> {
         let row = self.rows.get_mut(&line.account);
         let granted = row.map_or(0, |row| row.take_late_grant(epoch, line));
         self.counts.granted = self.counts.granted.saturating_add(granted);
-        self.hand_in_if_leaving(&line.account);
+        self.surrender_if_leaving(&line.account);
     }
 
-    /// Who ends its session keeps nothing that comes to a cell after it was handed in.
-    fn hand_in_if_leaving(&mut self, account: &AccountId) {
+    /// Surrenders units that arrived after [`Self::surrender_all`].
+    fn surrender_if_leaving(&mut self, account: &AccountId) {
         let cell_is_empty = self.cell(account).is_none_or(|cell| cell.free() == 0);
         if self.leaving && !cell_is_empty {
-            self.hand_in(account);
+            self.surrender_account(account);
         }
     }
 
@@ -455,7 +460,7 @@ impl<C: Cell> Lessee<C> {
             return;
         };
         row.note_last_answer(epoch, line);
-        row.note_crossed(epoch, line.lease_no, false);
+        row.note_unadopted_resolve(epoch, line.lease_no, false);
         if !row.takes(epoch, line.lease_no) {
             return self.take_late_grant(epoch, line);
         }
@@ -467,7 +472,9 @@ impl<C: Cell> Lessee<C> {
         }
         match line.state {
             LeaseState::Granted => row.set_refusal(None, revision),
-            LeaseState::Pending | LeaseState::Recalling => row.note_judging(now, line.need_total),
+            LeaseState::Pending | LeaseState::Recalling => {
+                row.note_pending_need(now, line.need_total)
+            }
             LeaseState::NoneNow => {
                 if let Some(need) = row.refused_need(line) {
                     let refusal = Refusal {
@@ -487,31 +494,30 @@ impl<C: Cell> Lessee<C> {
                 self.refuse(&line.account, refusal, revision);
             }
             LeaseState::Closed => row.close(),
-            LeaseState::Stale => self.redraw_row(now, &line.account, epoch),
+            LeaseState::Stale => self.renumber_row(now, &line.account, epoch),
         }
-        self.hand_in_if_leaving(&line.account);
-        match self.rows.get(&line.account).and_then(Row::due_at) {
+        self.surrender_if_leaving(&line.account);
+        match self.rows.get(&line.account).and_then(LeasedAccount::due_at) {
             Some(at) => self.unsent.insert(line.account.clone(), at),
             None => self.unsent.remove(&line.account),
         }
     }
 
-    fn redraw_row(&mut self, now: Mono, account: &AccountId, epoch: Epoch) {
+    fn renumber_row(&mut self, now: Mono, account: &AccountId, epoch: Epoch) {
         let Some(row) = self.rows.get_mut(account) else {
             return;
         };
         self.last_lease_no = self.last_lease_no.next();
         self.counts.redrawn = self.counts.redrawn.saturating_add(1);
-        if row.redraw(self.last_lease_no, epoch) {
+        if row.renumber(self.last_lease_no, epoch) {
             self.unsent.insert(account.clone(), now);
         } else {
             self.unsent.remove(account);
         }
     }
 
-    /// Remembers a refusal. One that was computed at a catalog older than the one this edge knows
-    /// says nothing: the row goes on waiting and asks again with back-off until the issuer has
-    /// caught up.
+    /// Remembers a refusal, unless it is based on an older catalog than this edge knows. In that
+    /// case the row keeps waiting, and asks again with back-off until the issuer has caught up.
     fn refuse(&mut self, account: &AccountId, refusal: Refusal, revision: Revision) {
         let mut known = self.revision;
         planted!(none_for_good_remembered_across_a_raise, {
@@ -521,7 +527,7 @@ impl<C: Cell> Lessee<C> {
             return;
         };
         if revision >= known {
-            // A check that waits for less than was refused is not answered by it.
+            // A check that needs fewer units than were refused keeps waiting.
             if !(1..refusal.need).contains(&row.lacks()) {
                 row.stop_waiting();
             }
@@ -529,7 +535,8 @@ impl<C: Cell> Lessee<C> {
         }
     }
 
-    /// An issuer wants idle units back; or only to know what is held, where all of it may be kept.
+    /// Handles a recall, which asks for idle units. A count or census only asks what the edge
+    /// holds.
     pub fn handle_recall(&mut self, now: Mono, from: (NodeId, Boot), recall: &Recall) {
         self.handle_recall_with(now, from, recall, |_| 0);
     }
@@ -550,7 +557,7 @@ impl<C: Cell> Lessee<C> {
             owner: Some(from),
         };
         self.handle_routes(now, &[route]);
-        let (mut held, mut surrenders, mut last_word) = (0, false, None);
+        let (mut held, mut surrenders, mut unanswered_surrender) = (0, false, None);
         let (mut lease_no, mut granted_seen) = (LeaseNo(0), 0);
         let current = self
             .routes
@@ -559,7 +566,7 @@ impl<C: Cell> Lessee<C> {
         let is_census = recall.keep == Recall::CENSUS;
         let only_counts = is_census || recall.keep == Recall::COUNT;
         if is_census {
-            // No row that is opened later takes in what a `Resolve` of before was granted.
+            // A row that is opened later must not accept the grants of an earlier `Resolve`.
             let counted = self.counted.entry(recall.slot).or_default();
             *counted = (recall.epoch.max(counted.0), self.last_lease_no);
         }
@@ -567,15 +574,15 @@ impl<C: Cell> Lessee<C> {
             && current
         {
             if is_census {
-                row.stand_for_a_census(self.last_lease_no);
+                row.prepare_census(self.last_lease_no);
             }
             if only_counts {
                 held = row.surrendered_unconfirmed(recall.epoch);
-                last_word = row.last_word(recall.epoch, &recall.account);
+                unanswered_surrender = row.unanswered_surrender(recall.epoch, &recall.account);
             } else {
-                if row.cannot_state_its_cell() {
+                if row.needs_new_opening() {
                     self.last_lease_no = self.last_lease_no.next();
-                    row.redraw(self.last_lease_no, recall.epoch);
+                    row.renumber(self.last_lease_no, recall.epoch);
                 }
                 let units = row.surrender_idle(now, recall.keep);
                 self.counts.surrendered = self.counts.surrendered.saturating_add(units);
@@ -598,8 +605,9 @@ impl<C: Cell> Lessee<C> {
             lease_no,
             granted_seen,
         };
-        self.outputs.push_back(Output::Held { to: from.0, held });
-        if let Some(line) = last_word {
+        self.outputs
+            .push_back(LesseeOutput::Held { to: from.0, held });
+        if let Some(line) = unanswered_surrender {
             self.send_line(from.0, recall, line);
         }
     }
@@ -610,7 +618,7 @@ impl<C: Cell> Lessee<C> {
         };
         let line = row.line(now, &recall.account);
         if let Some(at) = row.due_at() {
-            // Said again until it is answered.
+            // The line is repeated until it is answered.
             self.unsent.insert(recall.account.clone(), at);
         }
         self.send_line(to, recall, line);
@@ -623,7 +631,7 @@ impl<C: Cell> Lessee<C> {
             epoch: recall.epoch,
             lines,
         }];
-        self.outputs.push_back(Output::Lease {
+        self.outputs.push_back(LesseeOutput::Lease {
             to,
             lease: Lease {
                 boot: self.boot,
@@ -632,9 +640,9 @@ impl<C: Cell> Lessee<C> {
         });
     }
 
-    /// What is to be done now. Requests without an answer are repeated with back-off, so this is to
-    /// be called after every input and every 10 to 50 ms while something waits.
-    pub fn poll(&mut self, now: Mono) -> Option<Output> {
+    /// Returns the next action for the driver. Unanswered requests are repeated with back-off, so
+    /// call this after every input, and every 10 to 50 ms while [`Self::is_waiting`] is true.
+    pub fn poll(&mut self, now: Mono) -> Option<LesseeOutput> {
         if let Some(output) = self.outputs.pop_front() {
             return Some(output);
         }
@@ -642,23 +650,23 @@ impl<C: Cell> Lessee<C> {
         self.outputs.pop_front()
     }
 
-    /// Whether anything waits for an answer.
+    /// True if any request is waiting for an answer.
     #[must_use]
     pub fn is_waiting(&self) -> bool {
         !self.unsent.is_empty()
     }
 
-    /// Gathers what is due into as few `Lease`s as their bounds allow.
+    /// Puts the lines that are due into as few `Lease` messages as their size limits allow.
     fn collect(&mut self, now: Mono) {
         if !self.unsent.is_due(now) {
             return;
         }
         let mut bundles = Bundles::new(self.boot);
         let mut due = Vec::new();
-        // A row that has no owner to tell is looked at again when it gets one, or by then.
+        // A row whose issuer is unknown is tried again when a route arrives, or at this time.
         let mut next = now.plus_ms(LOOK_AGAIN_MS);
         for account in self.unsent.iter() {
-            match self.rows.get(account).and_then(Row::due_at) {
+            match self.rows.get(account).and_then(LeasedAccount::due_at) {
                 Some(at) if at <= now => due.push(account.clone()),
                 Some(at) => next = next.min(at),
                 None => {}
@@ -686,12 +694,12 @@ impl<C: Cell> Lessee<C> {
         self.unsent.be_quiet_until(next);
         for (to, lease) in bundles.close() {
             self.counts.leases = self.counts.leases.saturating_add(1);
-            self.outputs.push_back(Output::Lease { to, lease });
+            self.outputs.push_back(LesseeOutput::Lease { to, lease });
         }
     }
 
-    /// Hands in everything in the cells, and what answers still bring, for a clean end. The driver
-    /// stops its checks first.
+    /// Surrenders all units for a graceful shutdown, including those that arrive later. The driver
+    /// must stop its checks first.
     pub fn surrender_all(&mut self) {
         self.leaving = true;
         let accounts: Vec<AccountId> = self
@@ -700,20 +708,20 @@ impl<C: Cell> Lessee<C> {
             .map(|(account, _)| account.clone())
             .collect();
         for account in accounts {
-            self.hand_in(&account);
+            self.surrender_account(&account);
         }
     }
 
-    fn hand_in(&mut self, account: &AccountId) {
+    fn surrender_account(&mut self, account: &AccountId) {
         let Some(row) = self.rows.get_mut(account) else {
             return;
         };
         let epoch = self.routes.get(&account.slot()).map(|route| route.epoch);
         if let Some(epoch) = epoch
-            && row.cannot_state_its_cell()
+            && row.needs_new_opening()
         {
             self.last_lease_no = self.last_lease_no.next();
-            row.redraw(self.last_lease_no, epoch);
+            row.renumber(self.last_lease_no, epoch);
         }
         let units = row.surrender_everything();
         self.counts.surrendered = self.counts.surrendered.saturating_add(units);
@@ -722,28 +730,29 @@ impl<C: Cell> Lessee<C> {
         }
     }
 
-    /// Whether every surrender was taken back by its issuer.
+    /// True if all cells are empty and every surrender has been confirmed.
     #[must_use]
     pub fn surrendered_everything(&self) -> bool {
         self.unsent.is_empty() && self.rows.iter().all(|(_, row)| row.cell.free() == 0)
     }
 
-    /// A later life of the same process: the ledger gave the edge a new boot. Cells are kept; every
-    /// row draws a new number. Only for a process that still holds its journal's lock.
+    /// Continues under a new boot that the ledger has given to this process. The cells are kept,
+    /// and every row gets a new lease number. The process must still hold its journal's lock.
     pub fn handle_new_boot(&mut self, now: Mono, boot: Boot) {
         self.boot = boot;
-        // Said of the boot before: this one would be given up for it.
-        self.outputs.retain(|output| *output != Output::Fenced);
+        // A pending `Fenced` concerns the previous boot, and must not end this one.
+        self.outputs
+            .retain(|output| *output != LesseeOutput::Fenced);
         let accounts: Vec<AccountId> = self
             .rows
             .iter()
             .map(|(account, _)| account.clone())
             .collect();
         for account in accounts {
-            if let Some(epoch) = self.rows.get(&account).and_then(Row::bound_to) {
-                self.redraw_row(now, &account, epoch);
+            if let Some(epoch) = self.rows.get(&account).and_then(LeasedAccount::bound_to) {
+                self.renumber_row(now, &account, epoch);
             }
-            self.hand_in_if_leaving(&account);
+            self.surrender_if_leaving(&account);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! A driver calls [`Lessee::observe`] about every 250 ms. If it knows which cells checks have used,
 //! it may replace most of these calls with [`Lessee::observe_active`], or skip them.
 
-use super::{Cell, Lessee};
+use super::{Lessee, LesseeCell};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// all accounts then share a message.
 const AHEAD_MS: u64 = 1000;
 
-impl<C: Cell> Lessee<C> {
+impl<C: LesseeCell> Lessee<C> {
     /// Measures the demand of every cell, asks ahead, and returns the units of idle cells. It visits
     /// each open account once.
     pub fn observe(&mut self, now: Mono) {

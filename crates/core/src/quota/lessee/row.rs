@@ -4,76 +4,81 @@
 //! row uses one lease number, and all totals count from its start. The parent module handles lease
 //! numbers, routes and messages.
 
-use super::last_word::LastWord;
-use super::{Cell, Refusal};
+use super::unanswered::UnansweredSurrender;
+use super::{LesseeCell, Refusal};
 use crate::base::ids::{Boot, Epoch, LeaseNo, Revision, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::planted::planted;
 use crate::protocol::message::{AnswerLine, HELD_PART, LeaseLine, LeaseState};
 
-/// Asking ahead starts when the cell holds less than this many seconds of demand …
-const LOW_SECONDS: Units = 4;
-/// … or at once when it holds less than this many: it would be empty before the next look at all
-/// accounts …
-const SHORT_SECONDS: Units = 1;
-/// … or so few units: a check that does not wait is refused where there is none.
-const FEW: Units = 16;
-/// … and asks for this many seconds.
-const FULL_SECONDS: Units = 8;
-/// Accounts of little demand ask for as much as they used so far, up to this: 1, 2, 4 … 64.
+/// The periodic request for more units includes a cell that holds less than this many seconds of
+/// demand.
+const REFILL_BELOW_SECONDS: Units = 4;
+/// A cell that holds less than this many seconds of demand asks at once, because it would be empty
+/// before the next periodic request.
+const URGENT_BELOW_SECONDS: Units = 1;
+/// A cell with fewer units than this is nearly empty. It asks and retries without the usual delays,
+/// because a check that cannot wait is refused by an empty cell.
+const NEARLY_EMPTY_UNITS: Units = 16;
+/// A cell that asks ahead of demand is filled for this many seconds.
+const REFILL_TO_SECONDS: Units = 8;
+/// An account with little demand asks for as many units as it has used so far, up to this number.
+/// Its leases thus grow as 1, 2, 4 and so on.
 const GROWTH_MAX: Units = 64;
-/// A cell unused for this long keeps nothing from a recall and asks for nothing ahead, whatever its
-/// smoothed demand still says: that takes half a minute to fall from a million.
+/// A cell that was unused for this long surrenders everything to a recall, and asks for nothing
+/// ahead of demand. Its smoothed demand is ignored, because that can take half a minute to decay.
 const QUIET_MS: u64 = 1000;
-/// A cell with more than [`GROWTH_MAX`] units that is unused for this long is handed in …
+/// The shortest idle time after which a cell with more than [`GROWTH_MAX`] units is surrendered.
 const IDLE_MS: u64 = 30_000;
-/// … but not before so many times the longest pause between its last uses, where that is more: an
-/// account that is used every few minutes would else cost two messages each time …
+/// A cell is kept for this many times the longest recent pause between its uses. Otherwise an
+/// account that is used every few minutes would cost two messages each time.
 const IDLE_PAUSES: u64 = 4;
-/// … and at the latest after this. Before that a recall brings home what others need.
+/// The longest time for which an idle cell is kept. Until then, a recall fetches the units that
+/// other edges need.
 const IDLE_MS_MAX: u64 = 600_000;
-/// First pause before a request without an answer is repeated; doubles.
+/// The first pause before an unanswered request is repeated. It doubles with each repetition.
 const REPEAT_MS: u64 = 20;
-/// The pause doubles up to this.
+/// The longest pause before an unanswered request is repeated.
 const REPEAT_MS_MAX: u64 = 1000;
 /// The shortest delay before repeating a request that no check waits for. The issuer may have to
 /// ask the ledger first.
-const REPEAT_WISH_MS: u64 = 500;
-/// Who asked a lost issuer in vain until the pause was that long asks the next one at a moment of
-/// its own within so much time: all edges hear of it at once, and by then all may have run out. A
-/// takeover in order is over before.
+const REPEAT_UNHURRIED_MS: u64 = 500;
+/// After an issuer has failed, edges spread their first requests to the new one over this time.
+/// They all learn of it at once, and may all have run out of units. This applies only to a row
+/// whose retries have reached [`REPEAT_MS_MAX`], which a planned move does not cause.
 const SPREAD_MS: u64 = 500;
-/// Has no divisor in common with [`SPREAD_MS`], so that edges that started one after the other are
-/// far apart.
+/// The distance between the delays of consecutive boots. It has no common divisor with
+/// [`SPREAD_MS`], so edges that started one after another get very different delays.
 const SPREAD_STEP: u64 = 193;
-/// So many replaced openings are remembered.
-const LEFT_MAX: usize = 4;
-/// Weight of a new sample of demand when it rises (1/2) and when it falls (1/8).
-const RISE: u64 = 2;
-const FALL: u64 = 8;
+/// The most replaced openings that a row remembers.
+const REPLACED_MAX: usize = 4;
+/// A new sample of demand has the weight 1/2 if it is above the smoothed demand, and otherwise 1/8.
+const RISE_DIVISOR: u64 = 2;
+const FALL_DIVISOR: u64 = 8;
 
-/// An opening that another replaced, and how much was taken in under it.
-struct Left {
+/// An opening that was replaced by another, and the grants that were received under it.
+struct ReplacedLease {
     epoch: Epoch,
     lease_no: LeaseNo,
     granted_seen: Units,
 }
 
 /// One account's cell, the totals of its current lease, and how much it wants next.
-pub(super) struct Row<C> {
+pub(super) struct LeasedAccount<C> {
     pub(super) cell: C,
-    /// The number of a `Resolve` that may have opened this row at the issuer, until an answer is
-    /// taken.
+    /// The lease number of a `Resolve` that may have opened this row at the issuer. It is cleared
+    /// by the first accepted answer.
     resolved: Option<LeaseNo>,
-    /// The need that the issuer may be judging beyond `need_total`, for a `Resolve` may have asked:
-    /// any until the first answer, then the one it named last, until it was granted or refused.
-    judging: Units,
-    /// Whether an answer was taken under this opening, and the highest number one was ever taken
-    /// under.
+    /// The need that the issuer may be deciding on. It can exceed `need_total`, because a `Resolve`
+    /// may have asked for it. It is unlimited until the first answer, then the need that the issuer
+    /// last named, and 0 after a grant or refusal.
+    pending_need: Units,
+    /// True if an answer was accepted under this opening. `taken` is the highest lease number under
+    /// which one was ever accepted.
     answered: bool,
     taken: LeaseNo,
-    /// The issuer's epoch this opening belongs to; `None` while no opening stands.
+    /// The issuer's epoch that this opening belongs to, or `None` if there is no opening.
     epoch: Option<Epoch>,
     lease_no: LeaseNo,
     carried: Units,
@@ -82,38 +87,38 @@ pub(super) struct Row<C> {
     need_total: Units,
     surrendered_total: Units,
     surrender_taken: Units,
-    /// The part of `surrendered_total` that an issuer may have heard of.
-    surrender_said: Units,
+    /// The part of `surrendered_total` that has been sent to an issuer.
+    surrender_sent: Units,
     closing: bool,
-    /// Openings that this one replaced: grants of them may still be on their way. The oldest makes
-    /// room.
-    left: Vec<Left>,
-    /// What was surrendered under those and has no answer yet.
-    last_word: Option<LastWord>,
+    /// The openings that were replaced, oldest first. Their grants may still be on their way.
+    replaced_leases: Vec<ReplacedLease>,
+    /// The unanswered surrender of a replaced opening.
+    unanswered_surrender: Option<UnansweredSurrender>,
     /// The most that the issuer has said is left before overage, since the catalog last changed.
     remaining: Units,
-    /// Smoothed use in units per second, and the last sample's time and count.
+    /// The smoothed usage in units per second. `sampled` is the time and the count of the last
+    /// sample.
     demand: Units,
     sampled: (Mono, Units),
     used_at: Mono,
-    /// The longest pause between two uses of late: fades with each look that finds use.
+    /// The longest recent pause between two uses. It shrinks with each sample that finds usage.
     unused_ms: u64,
     refusal: Option<(Refusal, Revision)>,
     sent_at: Option<Mono>,
-    /// An opening says nothing before this moment.
+    /// No request of this opening is sent before this time.
     quiet_until: Mono,
     pause_ms: u64,
 }
 
-impl<C: Cell> Row<C> {
-    /// A row without an opening; `taken`: grants under this number and below may have been taken
-    /// already.
+impl<C: LesseeCell> LeasedAccount<C> {
+    /// Creates a row without an opening. Grants under lease numbers up to `taken` may have been
+    /// deposited already, and are not accepted again.
     pub(super) fn new(now: Mono, cell: C, taken: LeaseNo) -> Self {
         let used = cell.used();
         Self {
             cell,
             resolved: None,
-            judging: Units::MAX,
+            pending_need: Units::MAX,
             answered: false,
             taken,
             epoch: None,
@@ -124,10 +129,10 @@ impl<C: Cell> Row<C> {
             need_total: 0,
             surrendered_total: 0,
             surrender_taken: 0,
-            surrender_said: 0,
+            surrender_sent: 0,
             closing: false,
-            left: Vec::new(),
-            last_word: None,
+            replaced_leases: Vec::new(),
+            unanswered_surrender: None,
             remaining: 0,
             demand: 0,
             sampled: (now, used),
@@ -140,7 +145,7 @@ impl<C: Cell> Row<C> {
         }
     }
 
-    /// Whether no opening stands: nothing was asked, or the last one was closed.
+    /// True if there is no opening, because nothing was requested yet or the last one was closed.
     pub(super) fn unbound(&self) -> bool {
         self.epoch.is_none()
     }
@@ -149,7 +154,7 @@ impl<C: Cell> Row<C> {
         self.closing
     }
 
-    /// The highest number that an answer was ever taken under.
+    /// The highest lease number under which an answer was ever accepted.
     pub(super) fn taken(&self) -> LeaseNo {
         self.taken
     }
@@ -158,7 +163,7 @@ impl<C: Cell> Row<C> {
         self.epoch
     }
 
-    /// The opening that stands and what was granted under it so far; zeros where none does.
+    /// The current lease number and the units received under it, or zeros if there is no opening.
     pub(super) fn seen(&self) -> (LeaseNo, Units) {
         match self.epoch {
             Some(_) => (self.lease_no, self.granted_seen),
@@ -178,32 +183,32 @@ impl<C: Cell> Row<C> {
         });
         self.lease_no = lease_no;
         self.carried = self.cell.held();
-        self.judging = Units::MAX;
+        self.pending_need = Units::MAX;
         self.granted_seen = 0;
         self.want_total = 0;
         self.need_total = 0;
         self.surrendered_total = 0;
         self.surrender_taken = 0;
-        self.surrender_said = 0;
+        self.surrender_sent = 0;
         self.closing = false;
         self.sent_at = None;
         self.pause_ms = REPEAT_MS;
     }
 
-    /// Begins an opening in place of another; a check that waited still waits. Answers whether the
-    /// issuer must hear of it at once.
-    pub(super) fn redraw(&mut self, lease_no: LeaseNo, epoch: Epoch) -> bool {
+    /// Replaces the opening with a new one, in which waiting checks keep waiting. Returns true if
+    /// the row has a message to send.
+    pub(super) fn renumber(&mut self, lease_no: LeaseNo, epoch: Epoch) -> bool {
         let waited = self.lacks();
         if let Some(replaced) = self.epoch.filter(|_| self.lease_no != lease_no) {
-            self.leave(replaced, self.lease_no, self.granted_seen);
+            self.remember_replaced(replaced, self.lease_no, self.granted_seen);
         }
-        let unanswered = self.surrender_said.saturating_sub(self.surrender_taken);
+        let unanswered = self.surrender_sent.saturating_sub(self.surrender_taken);
         if unanswered > 0 && self.epoch == Some(epoch) {
-            self.last_word = Some(LastWord {
+            self.unanswered_surrender = Some(UnansweredSurrender {
                 epoch,
                 lease_no: self.lease_no,
                 granted_seen: self.granted_seen,
-                surrendered_total: self.surrender_said,
+                surrendered_total: self.surrender_sent,
                 unanswered: unanswered.saturating_add(self.unanswered(epoch)),
             });
         }
@@ -212,8 +217,8 @@ impl<C: Cell> Row<C> {
             self.surrendered_total.saturating_sub(self.surrender_taken),
         );
         // Units whose surrender was never sent are surrendered under the next number.
-        let unsaid = self.surrendered_total.saturating_sub(self.surrender_said);
-        self.cell.deposit(unsaid);
+        let unsent = self.surrendered_total.saturating_sub(self.surrender_sent);
+        self.cell.deposit(unsent);
         self.bind_new(lease_no, epoch);
         planted!(surrendered_total_kept_into_the_next_epoch, {
             self.surrendered_total = surrendered;
@@ -226,32 +231,32 @@ impl<C: Cell> Row<C> {
             self.want_total = waited;
             self.need_total = waited;
         }
-        self.has_something_to_say()
+        self.has_message()
     }
 
-    /// As [`Row::redraw`], for a new issuer that every edge hears of now. Answers when it must hear
-    /// of this row.
+    /// Like [`Self::renumber`], for a new issuer that all edges learn of at the same time. Returns
+    /// when the row's message is due, if it has one.
     pub(super) fn follow(
         &mut self,
         now: Mono,
         boot: Boot,
         (lease_no, epoch): (LeaseNo, Epoch),
     ) -> Option<Mono> {
-        let in_vain = self.lacks() > 0 && self.pause_ms >= REPEAT_MS_MAX;
-        let speaks = self.redraw(lease_no, epoch);
+        let has_waited_long = self.lacks() > 0 && self.pause_ms >= REPEAT_MS_MAX;
+        let has_message = self.renumber(lease_no, epoch);
         planted!(new_issuer_asked_by_all_at_once, {
             self.quiet_until = now;
-            return speaks.then_some(now);
+            return has_message.then_some(now);
         });
-        self.quiet_until = if in_vain {
+        self.quiet_until = if has_waited_long {
             now.plus_ms(boot.0.wrapping_mul(SPREAD_STEP) % SPREAD_MS)
         } else {
             now
         };
-        speaks.then_some(self.quiet_until)
+        has_message.then_some(self.quiet_until)
     }
 
-    /// A check lacks units: it found less than `need`. Answers whether to ask.
+    /// Notes that a check found fewer than `need` units. Returns true if the issuer must be asked.
     pub(super) fn want(&mut self, now: Mono, need: Units) -> bool {
         let missing = need.saturating_sub(self.cell.free());
         if missing == 0 {
@@ -273,25 +278,25 @@ impl<C: Cell> Row<C> {
         true
     }
 
-    /// Its demand, smoothed and in units per second, and how much it should hold.
-    pub(super) fn habit(&self) -> (Units, Units) {
+    /// The smoothed demand in units per second, and the number of units that the cell should hold.
+    pub(super) fn demand_profile(&self) -> (Units, Units) {
         (self.demand, self.target())
     }
 
-    /// Takes over the habit of a window before and asks for as much as it calls for: who began with
-    /// less would have to ask again soon, and so would all others whose window began then. Answers
-    /// whether there is something to ask.
-    pub(super) fn wish(&mut self, (demand, target): (Units, Units)) -> bool {
+    /// Takes over the demand of the previous window, and requests the units for it. With fewer
+    /// units, all accounts whose window has just begun would soon ask again together. Returns true
+    /// if the row has a message to send.
+    pub(super) fn request_ahead(&mut self, (demand, target): (Units, Units)) -> bool {
         self.demand = self.demand.max(demand);
         let target = target.max(self.target()).min(self.held_max());
         let more = target.saturating_sub(self.cell.free());
         self.want_total = self.want_total.max(self.granted_seen.saturating_add(more));
-        self.has_something_to_say()
+        self.has_message()
     }
 
-    /// How much the cell should hold for what was seen of its use.
+    /// The number of units that the cell should hold, given its usage so far.
     fn target(&self) -> Units {
-        let by_demand = self.demand.saturating_mul(FULL_SECONDS);
+        let by_demand = self.demand.saturating_mul(REFILL_TO_SECONDS);
         let target = by_demand.max(self.cell.used().clamp(1, GROWTH_MAX));
         target.min(self.held_max())
     }
@@ -319,7 +324,7 @@ impl<C: Cell> Row<C> {
         self.remaining = 0;
     }
 
-    /// What checks wait for beyond what was granted.
+    /// The units that waiting checks need beyond what was granted.
     pub(super) fn lacks(&self) -> Units {
         self.need_total.saturating_sub(self.granted_seen)
     }
@@ -333,18 +338,18 @@ impl<C: Cell> Row<C> {
         });
         let need = line.need_total.saturating_sub(self.granted_seen);
         let is_newest = line.granted_total == self.granted_seen;
-        let waits = line.need_total <= self.need_total.max(self.judging);
-        let handed_in = self
+        let waits = line.need_total <= self.need_total.max(self.pending_need);
+        let surrendered = self
             .surrendered_total
             .saturating_sub(line.surrendered_total);
-        (need > 0 && is_newest && waits).then_some(need.saturating_add(handed_in))
+        (need > 0 && is_newest && waits).then_some(need.saturating_add(surrendered))
     }
 
-    /// The issuer is judging this need. Where a `Resolve` stated it and no line did, it is asked
-    /// for again: units may have come before the account was open here, and are not said twice
-    /// unasked.
-    pub(super) fn note_judging(&mut self, now: Mono, need_total: Units) {
-        self.judging = need_total;
+    /// Notes that the issuer is still deciding on this need. If only a `Resolve` has stated it, the
+    /// row requests it too. The grant may have arrived before the account was open here, and the
+    /// issuer repeats it only when asked.
+    pub(super) fn note_pending_need(&mut self, now: Mono, need_total: Units) {
+        self.pending_need = need_total;
         if self.sent_at.is_none() {
             self.want_total = self.want_total.max(need_total);
             self.sent_at = Some(now);
@@ -356,18 +361,18 @@ impl<C: Cell> Row<C> {
         self.want_total = self.granted_seen;
     }
 
-    /// A `Resolve` that named this account was answered: its number may be the one that the issuer
-    /// opened. Never one at or below a number whose grants were taken already: they would count
-    /// twice.
+    /// Notes the lease number of an answered `Resolve`, which the issuer may have opened a row
+    /// under. A number under which grants may have been deposited is ignored, because they would
+    /// count twice.
     pub(super) fn offer(&mut self, resolved: LeaseNo) {
         if resolved > self.taken {
             self.resolved = Some(resolved);
         }
     }
 
-    /// Begins the opening that a `Resolve` may have begun at the issuer, whose answer did not come
-    /// or came from another node: under another number, what it granted would be lost. Answers
-    /// whether there is one.
+    /// Starts the opening that a `Resolve` may have started at the issuer, although its answer was
+    /// lost or came from another node. Its grants would be lost under any other number. Returns
+    /// false if there is no such `Resolve`.
     pub(super) fn bind_resolved(&mut self, epoch: Epoch) -> bool {
         let Some(resolved) = self.resolved else {
             return false;
@@ -377,14 +382,14 @@ impl<C: Cell> Row<C> {
         true
     }
 
-    /// Whether an answer belongs to this opening. A row without any answer yet binds to the number
-    /// of the `Resolve` that opened it at the issuer, whether or not it drew one of its own
-    /// meanwhile.
+    /// True if an answer belongs to the current opening. A row that has had no answer yet first
+    /// adopts the number of the `Resolve` that opened it at the issuer, even if it has chosen its
+    /// own since.
     pub(super) fn takes(&mut self, epoch: Epoch, lease_no: LeaseNo) -> bool {
         let fits = self.epoch.is_none_or(|bound| bound == epoch);
         if self.resolved == Some(lease_no) && !self.answered && fits {
-            self.redraw(lease_no, epoch);
-            // A `Resolve` does not say what is carried: the issuer fixed it at 0.
+            self.renumber(lease_no, epoch);
+            // A `Resolve` states no carried units, so the issuer has recorded 0.
             self.carried = 0;
         }
         planted!(answers_to_an_old_lease_no_accepted, {
@@ -399,36 +404,41 @@ impl<C: Cell> Row<C> {
         takes
     }
 
-    /// Remembers an opening that is not this row's any more, once.
-    fn leave(&mut self, epoch: Epoch, lease_no: LeaseNo, granted_seen: Units) {
-        if self.left(epoch, lease_no).is_some() {
+    /// Remembers a replaced opening, unless it is already known.
+    fn remember_replaced(&mut self, epoch: Epoch, lease_no: LeaseNo, granted_seen: Units) {
+        if self.find_replaced(epoch, lease_no).is_some() {
             return;
         }
-        if self.left.len() == LEFT_MAX {
-            self.left.remove(0);
+        if self.replaced_leases.len() == REPLACED_MAX {
+            self.replaced_leases.remove(0);
         }
-        self.left.push(Left {
+        self.replaced_leases.push(ReplacedLease {
             epoch,
             lease_no,
             granted_seen,
         });
     }
 
-    /// The opening of that number, if it was left.
-    fn left(&mut self, epoch: Epoch, lease_no: LeaseNo) -> Option<&mut Left> {
-        let mut left = self.left.iter_mut();
-        left.find(|left| (left.epoch, left.lease_no) == (epoch, lease_no))
+    /// Finds a replaced opening by its epoch and number.
+    fn find_replaced(&mut self, epoch: Epoch, lease_no: LeaseNo) -> Option<&mut ReplacedLease> {
+        let mut leases = self.replaced_leases.iter_mut();
+        leases.find(|lease| (lease.epoch, lease.lease_no) == (epoch, lease_no))
     }
 
-    /// An answer may be that of a `Resolve` whose opening this row does not take for its own: it
-    /// was a former issuer's, or the row has told the issuer of a later one, or handed units in
-    /// under its own; or a later issuer was asked under the same number. What was granted there is
-    /// taken in all the same.
-    pub(super) fn note_crossed(&mut self, epoch: Epoch, lease_no: LeaseNo, is_former: bool) {
-        let is_before = |left: &Left| left.lease_no == lease_no && left.epoch < epoch;
+    /// Records the opening of a `Resolve` as replaced if this row will not adopt it, so that its
+    /// grants are still deposited. That is so if the answer is from a former issuer, if the row has
+    /// already used a later number or surrendered units under its own, or if a later issuer was
+    /// asked under the same number.
+    pub(super) fn note_unadopted_resolve(
+        &mut self,
+        epoch: Epoch,
+        lease_no: LeaseNo,
+        is_former: bool,
+    ) {
+        let is_before = |lease: &ReplacedLease| lease.lease_no == lease_no && lease.epoch < epoch;
         let stands = self.epoch == Some(epoch) && self.lease_no == lease_no;
-        if lease_no <= self.taken && !stands && self.left.iter().any(is_before) {
-            return self.leave(epoch, lease_no, 0);
+        if lease_no <= self.taken && !stands && self.replaced_leases.iter().any(is_before) {
+            return self.remember_replaced(epoch, lease_no, 0);
         }
         let is_past = !self.answered
             && self.epoch == Some(epoch)
@@ -438,63 +448,71 @@ impl<C: Cell> Row<C> {
             return;
         }
         self.resolved = None;
-        self.leave(epoch, lease_no, 0);
+        self.remember_replaced(epoch, lease_no, 0);
     }
 
     /// Prepares for a census, after which units not reported as held may be given to others. Of the
     /// lease numbers used so far, only the current opening can still deliver grants.
-    pub(super) fn stand_for_a_census(&mut self, last_drawn: LeaseNo) {
-        self.left.clear();
+    pub(super) fn prepare_census(&mut self, last_drawn: LeaseNo) {
+        self.replaced_leases.clear();
         self.resolved = None;
         self.taken = self.taken.max(last_drawn);
     }
 
     /// The surrendered units that the issuer of `epoch` may not have counted yet.
     pub(super) fn surrendered_unconfirmed(&self, epoch: Epoch) -> Units {
-        let handed_in = self.surrendered_total.saturating_sub(self.surrender_taken);
-        handed_in.saturating_add(self.unanswered(epoch))
+        let surrendered = self.surrendered_total.saturating_sub(self.surrender_taken);
+        surrendered.saturating_add(self.unanswered(epoch))
     }
 
     fn unanswered(&self, epoch: Epoch) -> Units {
-        let word = self.last_word.filter(|word| word.epoch == epoch);
-        word.map_or(0, |word| word.unanswered)
+        let surrender = self
+            .unanswered_surrender
+            .filter(|surrender| surrender.epoch == epoch);
+        surrender.map_or(0, |surrender| surrender.unanswered)
     }
 
     /// The line that repeats the unanswered surrender of a replaced opening, if there is one.
-    pub(super) fn last_word(&self, epoch: Epoch, account: &AccountId) -> Option<LeaseLine> {
-        let stands = |word: &LastWord| !self.unbound() && self.lease_no == word.lease_no;
-        let word = self
-            .last_word
-            .filter(|word| word.epoch == epoch && !stands(word));
-        word.map(|word| word.line(account))
+    pub(super) fn unanswered_surrender(
+        &self,
+        epoch: Epoch,
+        account: &AccountId,
+    ) -> Option<LeaseLine> {
+        let stands = |surrender: &UnansweredSurrender| {
+            !self.unbound() && self.lease_no == surrender.lease_no
+        };
+        let surrender = self
+            .unanswered_surrender
+            .filter(|surrender| surrender.epoch == epoch && !stands(surrender));
+        surrender.map(|surrender| surrender.line(account))
     }
 
     /// Forgets the surrender of a replaced opening, if this answer settles it.
     pub(super) fn note_last_answer(&mut self, epoch: Epoch, line: &AnswerLine) {
-        self.last_word
-            .take_if(|word| word.is_settled_by(epoch, line));
+        self.unanswered_surrender
+            .take_if(|surrender| surrender.is_settled_by(epoch, line));
     }
 
-    /// Takes in what was granted under an opening that another replaced, and came late; answers how
-    /// much that was. The units were out all the time, and a new opening carries them, if they are
-    /// not spent before.
+    /// Deposits a late grant of a replaced opening, and returns its size. The ledger has counted
+    /// these units as outstanding all along. The next opening carries them unless they are spent
+    /// first.
     pub(super) fn take_late_grant(&mut self, epoch: Epoch, line: &AnswerLine) -> Units {
-        let Some(left) = self.left(epoch, line.lease_no) else {
+        let Some(lease) = self.find_replaced(epoch, line.lease_no) else {
             return 0;
         };
-        let growth = line.granted_total.saturating_sub(left.granted_seen);
-        left.granted_seen = left.granted_seen.saturating_add(growth);
+        let growth = line.granted_total.saturating_sub(lease.granted_seen);
+        lease.granted_seen = lease.granted_seen.saturating_add(growth);
         planted!(late_grant_taken_twice, {
-            left.granted_seen = left.granted_seen.saturating_sub(growth);
+            lease.granted_seen = lease.granted_seen.saturating_sub(growth);
         });
         self.cell.deposit(growth);
-        // It is not taken a second time for that of a `Resolve`.
+        // The same grant must not be deposited again as the answer to a `Resolve`.
         self.taken = self.taken.max(line.lease_no);
         self.resolved = self.resolved.filter(|resolved| *resolved != line.lease_no);
         growth
     }
 
-    /// Takes the growth of what was granted into the cell; answers it.
+    /// Deposits the increase of the granted total into the cell, and returns it.
     pub(super) fn take_grant(&mut self, granted_total: Units) -> Units {
         let growth = granted_total.saturating_sub(self.granted_seen);
         if growth > 0 {
@@ -503,7 +521,7 @@ impl<C: Cell> Row<C> {
             self.pause_ms = REPEAT_MS;
         }
         if self.granted_seen >= self.need_total && self.want_total > self.granted_seen {
-            // The rest was a wish: it is asked for again when it is still needed.
+            // No check waits for the rest, so it is requested again only if it is still needed.
             self.want_total = self.granted_seen;
         }
         growth
@@ -514,13 +532,13 @@ impl<C: Cell> Row<C> {
     }
 
     pub(super) fn set_refusal(&mut self, refusal: Option<Refusal>, revision: Revision) {
-        self.judging = 0;
+        self.pending_need = 0;
         self.refusal = refusal.map(|refusal| (refusal, revision));
         self.cell.set_refusal(refusal);
     }
 
-    /// Units were handed in, and can be had again: a refusal that was about what the cell lacks
-    /// besides them is about so much more.
+    /// Raises a temporary refusal by the units that were just surrendered. The issuer can grant
+    /// those again, so a check that needs only them is not refused.
     fn raise_refused_need(&mut self, units: Units) {
         if let Some((refusal, _)) = &mut self.refusal
             && refusal.state == LeaseState::NoneNow
@@ -541,9 +559,10 @@ impl<C: Cell> Row<C> {
         }
     }
 
-    /// The issuer dropped the row on our word. Units that came with the answer stay in the cell and
-    /// are carried into the next opening. What was handed in since that word goes on being stated
-    /// under the same number until the issuer has taken it: no other opening can.
+    /// Ends the opening, because the issuer has confirmed the closing request. Units that came with
+    /// the answer stay in the cell, and the next opening carries them. If units were surrendered
+    /// since that request, the opening stays until they are confirmed, because no other opening can
+    /// surrender them.
     pub(super) fn close(&mut self) {
         if !self.closing || self.surrendered_total > self.surrender_taken {
             return;
@@ -556,12 +575,12 @@ impl<C: Cell> Row<C> {
         self.granted_seen = 0;
         self.surrendered_total = 0;
         self.surrender_taken = 0;
-        self.surrender_said = 0;
+        self.surrender_sent = 0;
     }
 
-    /// Takes idle units out of the cell for the issuer: all while a check waits in vain for more
-    /// than there is or nothing was used lately, else what exceeds a quarter second of demand, of
-    /// which at most `keep` stays. Answers how many.
+    /// Surrenders idle units for a recall, and returns how many. The cell keeps a quarter of a
+    /// second of demand, up to `keep`. It keeps nothing if it is quiet, or if a check is waiting
+    /// for more than it has.
     pub(super) fn surrender_idle(&mut self, now: Mono, keep: Units) -> Units {
         let free = self.cell.free();
         let waits = self.lacks() > 0;
@@ -583,16 +602,17 @@ impl<C: Cell> Row<C> {
         self.cell.used() == self.sampled.1 && now.since_ms(self.used_at) >= QUIET_MS
     }
 
-    /// What the issuer can still count as surrendered under this opening.
+    /// The most units that the issuer would still accept as surrendered under this opening.
     fn countable(&self) -> Units {
         self.carried
             .saturating_add(self.granted_seen)
             .saturating_sub(self.surrendered_total)
     }
 
-    /// Whether the cell holds units that this opening cannot hand in: they came with the last word
-    /// of a closed one, or a `Resolve` opened the row. A new opening carries them.
-    pub(super) fn cannot_state_its_cell(&self) -> bool {
+    /// True if the cell holds more units than this opening can surrender, so that a new opening
+    /// must carry them. That happens if they came with the closing answer of an earlier opening, or
+    /// if a `Resolve` opened the row.
+    pub(super) fn needs_new_opening(&self) -> bool {
         let countable = if self.unbound() { 0 } else { self.countable() };
         self.cell.free() > countable
     }
@@ -602,8 +622,8 @@ impl<C: Cell> Row<C> {
         let units = self.cell.withdraw(at_most.min(countable));
         self.surrendered_total = self.surrendered_total.saturating_add(units);
         if self.lacks() > 0 {
-            // A check that waits needs these as well. Unsaid, its issuer would grant the rest
-            // alone, and soon recall that.
+            // The waiting check now needs these units too. Otherwise the issuer would grant only
+            // the rest, and soon recall that.
             self.need_total = self.need_total.saturating_add(units);
             self.want_total = self.want_total.max(self.need_total);
         }
@@ -615,7 +635,7 @@ impl<C: Cell> Row<C> {
         units
     }
 
-    /// Hands in the whole cell and ends the opening.
+    /// Surrenders all units of the cell, and asks to close the opening.
     pub(super) fn surrender_everything(&mut self) -> Units {
         if self.unbound() {
             return 0;
@@ -626,14 +646,14 @@ impl<C: Cell> Row<C> {
         units
     }
 
-    /// Samples the cell; asks ahead, if it is time for that or the cell is short, or hands an idle
-    /// cell in. Answers what was surrendered.
+    /// Measures the cell's demand. It requests more units if the cell is low, or surrenders them if
+    /// it is idle. `ahead` is true if the periodic request is due. Returns the surrendered units.
     pub(super) fn observe(&mut self, now: Mono, ahead: bool) -> Units {
         let used = self.cell.used();
         let (at, before) = self.sampled;
         let elapsed = now.since_ms(at);
         if now < at && used > before {
-            // Its window began sooner than was thought: it is measured from here.
+            // The window began sooner than expected, so measuring starts now.
             self.sampled = (now, used);
             self.used_at = now;
         }
@@ -648,29 +668,33 @@ impl<C: Cell> Row<C> {
             self.used_at = now;
         }
         let sample = spent.saturating_mul(1000).checked_div(elapsed).unwrap_or(0);
-        let weight = if sample > self.demand { RISE } else { FALL };
+        let weight = if sample > self.demand {
+            RISE_DIVISOR
+        } else {
+            FALL_DIVISOR
+        };
         let kept = self.demand.saturating_mul(weight.saturating_sub(1));
         self.demand = kept.saturating_add(sample).checked_div(weight).unwrap_or(0);
         if self.unbound() {
             return 0;
         }
         if now.since_ms(self.used_at) >= self.idle_ms() && !self.closing {
-            return self.hand_in();
+            return self.surrender_unused();
         }
         if self.demand == 0 {
             return 0;
         }
         let free = self.cell.free();
-        let seconds = if ahead || free < FEW {
-            LOW_SECONDS
+        let seconds = if ahead || free < NEARLY_EMPTY_UNITS {
+            REFILL_BELOW_SECONDS
         } else {
-            SHORT_SECONDS
+            URGENT_BELOW_SECONDS
         };
         // A cell that its bound keeps small is refilled when it is half empty, not after each check.
         let most = self.held_max();
         let low = self.demand.saturating_mul(seconds).min(most.div_ceil(2));
         if self.refusal.is_none() && free < low && !self.closing && !self.is_quiet(now) {
-            let full = self.demand.saturating_mul(FULL_SECONDS).min(most);
+            let full = self.demand.saturating_mul(REFILL_TO_SECONDS).min(most);
             let more = full.saturating_sub(free);
             self.want_total = self.want_total.max(self.granted_seen.saturating_add(more));
         }
@@ -695,7 +719,7 @@ impl<C: Cell> Row<C> {
         self.sampled.0 = self.sampled.0.max(at);
     }
 
-    /// How long the cell is kept unused.
+    /// How long the cell may be unused before it is surrendered.
     fn idle_ms(&self) -> u64 {
         // Returning a few units gains nothing, and the next check would wait for a new lease.
         if self.cell.free() <= GROWTH_MAX {
@@ -705,7 +729,7 @@ impl<C: Cell> Row<C> {
         usual_ms.clamp(IDLE_MS, IDLE_MS_MAX)
     }
 
-    fn hand_in(&mut self) -> Units {
+    fn surrender_unused(&mut self) -> Units {
         planted!(idle_account_reopened_at_zero, {
             let units = self.surrender(Units::MAX);
             self.epoch = None;
@@ -714,46 +738,45 @@ impl<C: Cell> Row<C> {
         self.surrender_everything()
     }
 
-    /// Whether the issuer has to hear something: a want, a surrender not taken yet, the end.
-    pub(super) fn has_something_to_say(&self) -> bool {
+    /// True if the issuer has yet to answer a request for units, a surrender or a closing request.
+    pub(super) fn has_message(&self) -> bool {
         self.epoch.is_some()
             && (self.want_total > self.granted_seen
                 || self.surrendered_total > self.surrender_taken
                 || self.closing)
     }
 
-    /// When it is time to say it (again); `None` where there is nothing to say.
+    /// When the row's message is to be sent or repeated, or `None` if it has none.
     pub(super) fn due_at(&self) -> Option<Mono> {
         let at = |sent: Mono| sent.plus_ms(self.repeat_ms());
-        self.has_something_to_say()
+        self.has_message()
             .then(|| self.sent_at.map_or(self.quiet_until, at))
     }
 
     fn repeat_ms(&self) -> u64 {
-        let hands_in = self.closing || self.surrendered_total > self.surrender_taken;
-        if hands_in || self.lacks() > 0 || self.cell.free() < FEW {
+        let surrenders = self.closing || self.surrendered_total > self.surrender_taken;
+        if surrenders || self.lacks() > 0 || self.cell.free() < NEARLY_EMPTY_UNITS {
             self.pause_ms
         } else {
-            self.pause_ms.max(REPEAT_WISH_MS)
+            self.pause_ms.max(REPEAT_UNHURRIED_MS)
         }
     }
 
-    /// The line went out at `now`, with so many messages at the same time: an issuer answers the
-    /// last of them later, and saying all of it again meanwhile would only make that worse. Answers
-    /// when it is due again.
+    /// Notes that the line was sent as part of a batch of `messages`, and returns when to repeat
+    /// it. A larger batch gets a longer pause, because the issuer needs longer to answer it.
     pub(super) fn wait_for_answer(&mut self, now: Mono, messages: u64) -> Mono {
         let enough = REPEAT_MS.saturating_mul(messages).min(REPEAT_MS_MAX);
         self.pause_ms = self.pause_ms.max(enough);
         now.plus_ms(self.repeat_ms())
     }
 
-    /// The line to send.
+    /// Builds the line to send, and records that it was sent.
     pub(super) fn line(&mut self, now: Mono, account: &AccountId) -> LeaseLine {
         if self.sent_at.is_some() {
             self.pause_ms = self.pause_ms.saturating_mul(2).min(REPEAT_MS_MAX);
         }
         self.sent_at = Some(now);
-        self.surrender_said = self.surrendered_total;
+        self.surrender_sent = self.surrendered_total;
         LeaseLine {
             account: account.clone(),
             lease_no: self.lease_no,

@@ -23,7 +23,7 @@ impl Unsent {
         }
     }
 
-    /// An account has something to say, due at `at`.
+    /// Notes that an account has a message that is due at `at`.
     pub(super) fn insert(&mut self, account: AccountId, at: Mono) {
         self.accounts.insert(account);
         self.quiet_until = self.quiet_until.min(at);
@@ -37,7 +37,7 @@ impl Unsent {
         self.accounts.is_empty()
     }
 
-    /// Whether one of them may be due.
+    /// True if a message may be due.
     pub(super) fn is_due(&self, now: Mono) -> bool {
         !self.accounts.is_empty() && now >= self.quiet_until
     }
@@ -46,7 +46,7 @@ impl Unsent {
         self.accounts.iter()
     }
 
-    /// They were looked at: the first of them is due at `at`.
+    /// Records, after a scan of all accounts, that the next message is due at `at`.
     pub(super) fn be_quiet_until(&mut self, at: Mono) {
         self.quiet_until = at;
     }

@@ -6,7 +6,7 @@
 //!
 //! **With a journal, a report is sent only after it is on disk.** A restarted edge therefore knows
 //! every report number that may have reached the ledger, and nothing is counted twice. The ledger's
-//! side is [`crate::ledger::sessions`].
+//! side is [`crate::ledger::tables::sessions`].
 //!
 //! Usage that is added with a date is never summed with that of another quarter of an hour, up to
 //! [`EARLIER_LINES_MAX`]. Each report then has one date, which the journal keeps with it.
@@ -29,33 +29,33 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use unreported::Unreported;
 
-/// First pause before a report without an answer is sent again: its wait at the node, the way and
-/// the commit. Doubles.
+/// The first pause before an unanswered report is sent again. It covers the wait at the node, the
+/// network and the commit, and doubles with each repetition.
 const REPEAT_MS: u64 = PATIENCE_MS + 200;
-/// The pause doubles up to this.
+/// The longest pause before an unanswered report is sent again.
 const REPEAT_MS_MAX: u64 = 4000;
 
-/// So long a report may wait at a node for others to share its entry of the log. What a node of the
-/// largest cluster gathers in this time about fills one
+/// How long a report may wait at a node to share a log entry with others. A node of the largest
+/// cluster collects about one full entry in this time
 /// (docs/decisions/0014-reports-wait-for-others.md).
 pub const PATIENCE_MS: u64 = 100;
 
 /// A record of the journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JournalRecord {
-    /// A sealed report: may be sent once this is on disk.
+    /// A sealed report, which may be sent once this record is on disk.
     Report(Report),
-    /// What the report of this number would say by now. Once that report is written, what it does
-    /// not say is for the next: [`left_of_checkpoint`].
+    /// The usage so far for the report with this number. Whatever that report leaves out belongs to
+    /// the next one. See [`left_of_checkpoint`].
     Checkpoint {
-        /// The number.
+        /// The number of the next report.
         seq: Seq,
-        /// Use of accounts since the report before.
+        /// The usage of accounts since the previous report.
         spent: Vec<SpentLine>,
-        /// Use of meters since the report before.
+        /// The usage of meters since the previous report.
         usage: Vec<UsageLine>,
     },
-    /// Everything up to this number is applied; the records before it may be cut off.
+    /// The ledger has applied all reports up to this number, so earlier records may be deleted.
     Acknowledged(Seq),
     /// A sealed report with the time at which its usage happened.
     DatedReport(Report, LedgerTime),
@@ -65,22 +65,24 @@ pub enum JournalRecord {
 
 /// Something the driver must act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum ReporterEvent {
     /// A later boot of the session exists.
     Fenced,
-    /// The session ended or was never known: go on in a new one, quarantine what is unacknowledged.
+    /// The session has ended or is unknown. The driver must start a new one, and quarantine the
+    /// unacknowledged reports.
     SessionLost,
-    /// The ledger knows a report that this journal does not: the journal lost its tail. Alarm, new
-    /// session.
+    /// The ledger has a report that the journal lacks, so the end of the journal was lost. The
+    /// driver must raise an alarm and start a new session.
     LedgerAhead,
-    /// The ledger holds other contents under a number of ours. Alarm, new session.
+    /// The ledger has different contents under one of this session's report numbers. The driver
+    /// must raise an alarm and start a new session.
     Mismatch,
 }
 
 /// Why a journal cannot be resumed under the session it names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ResumeError {
-    /// Its tail was lost.
+    /// The end of the journal was lost.
     #[error(
         "the ledger has applied report {ledger} of {session}, but the journal ends at {journal}: \
          the end of the journal was lost, so a new session is needed"
@@ -93,7 +95,7 @@ pub enum ResumeError {
         /// The last report in the journal.
         journal: Seq,
     },
-    /// A report between is missing.
+    /// A report in the middle of the journal is missing.
     #[error(
         "the journal of {session} is missing report {missing}: it is damaged, so a new session is needed"
     )]
@@ -121,9 +123,9 @@ struct Sealed {
     report: Report,
     /// When its usage happened, if that is known.
     happened: Option<LedgerTime>,
-    /// On disk, or no journal is kept.
+    /// True if the report is on disk, or if there is no journal.
     written: bool,
-    /// Handed to the journal.
+    /// True if the report was given to the journal.
     handed: bool,
     sent_at: Option<Mono>,
 }
@@ -162,11 +164,11 @@ impl Reporter {
         }
     }
 
-    /// Goes on with a session from its journal: what the ledger has not applied is sent again under
-    /// the new boot, the last checkpoint becomes the next report.
+    /// Resumes a session from its journal. Reports that the ledger has not applied are sent again
+    /// under the new boot, and the last checkpoint becomes the next report.
     ///
     /// # Errors
-    /// [`ResumeError`] when the journal and the ledger do not fit together; nothing may be sent
+    /// Returns a [`ResumeError`] if the journal does not agree with the ledger. Nothing may be sent
     /// then.
     pub fn resume(
         now: Mono,
@@ -232,13 +234,13 @@ impl Reporter {
         self.session
     }
 
-    /// The last number sealed.
+    /// The number of the last sealed report.
     #[must_use]
     pub fn last_seq(&self) -> Seq {
         self.last_seq
     }
 
-    /// Adds use of an account since the last call.
+    /// Adds the usage of an account since the last call.
     pub fn add_spent(&mut self, now: Mono, account: &AccountId, leased: Units, unleased: Units) {
         if leased == 0 && unleased == 0 {
             return;
@@ -247,7 +249,7 @@ impl Reporter {
         self.unreported.add_spent(account, leased, unleased);
     }
 
-    /// Adds use of a meter since the last call, without a date.
+    /// Adds the usage of a meter since the last call, without a date.
     pub fn add_usage(&mut self, now: Mono, line: &UsageLine) {
         self.add_usage_at(now, line, None);
     }
@@ -285,19 +287,19 @@ impl Reporter {
         sealed?.happened
     }
 
-    /// How long the oldest use that is in no report has waited, in ms.
+    /// How many milliseconds the oldest unreported usage has waited.
     #[must_use]
     pub fn open_for_ms(&self, now: Mono) -> Option<u64> {
         self.open_since.map(|since| now.since_ms(since))
     }
 
-    /// Whether everything ever added is acknowledged.
+    /// True if all usage has been acknowledged.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.open_since.is_none() && self.sealed.is_empty()
     }
 
-    /// Use of an account that was added and is not acknowledged.
+    /// The usage of an account that has not been acknowledged yet.
     #[must_use]
     pub fn unsettled(&self, account: &AccountId) -> Units {
         let of_line = |line: &SpentLine| line.leased.saturating_add(line.unleased);
@@ -326,7 +328,7 @@ impl Reporter {
         Some(units.fold(self.unreported.leased(account), Units::saturating_add))
     }
 
-    /// Reports without an acknowledgement.
+    /// The number of unacknowledged reports.
     #[must_use]
     pub fn unacknowledged(&self) -> usize {
         self.sealed.len()
@@ -343,16 +345,17 @@ impl Reporter {
         self.unreported.callers()
     }
 
-    /// Seals a report from what was added, unless nothing was or [`UNACKNOWLEDGED_MAX`] are open:
-    /// then use stays summed by account. What exceeds [`REPORT_BYTES_MAX`] or has a later date has
-    /// waited as long as before, and goes into the next: a driver seals again at once, until this
-    /// answers `false` or nothing is left.
+    /// Seals the added usage into a report. Returns false if there is no usage, or if
+    /// [`UNACKNOWLEDGED_MAX`] reports are unacknowledged, in which case the usage stays summed.
+    ///
+    /// Usage beyond [`REPORT_BYTES_MAX`] or with a later date is left for the next report, and
+    /// keeps its waiting time. The driver should call this again until it returns false.
     pub fn seal(&mut self) -> bool {
         if self.open_since.is_none() || self.sealed.len() >= UNACKNOWLEDGED_MAX {
             return false;
         }
         let ((mut spent, usage), happened) = self.unreported.cut();
-        // For `unsettled`, which looks accounts up.
+        // `unsettled` finds accounts by binary search.
         spent.sort_unstable_by(|a, b| a.account.cmp(&b.account));
         if self.unreported.is_empty() {
             self.open_since = None;
@@ -388,7 +391,8 @@ impl Reporter {
         true
     }
 
-    /// The next sealed report for the journal; after it is on disk: [`Reporter::handle_written`].
+    /// Returns the next sealed report to write. Call [`Reporter::handle_written`] once it is on
+    /// disk.
     pub fn poll_journal(&mut self) -> Option<JournalRecord> {
         let sealed = self.sealed.iter_mut().find(|sealed| !sealed.handed)?;
         sealed.handed = true;
@@ -398,15 +402,15 @@ impl Reporter {
         ))
     }
 
-    /// A record of the use that is in no report yet, for the journal; `None` when there is none. It
-    /// stands until the next one, also after reports were sealed from it.
+    /// A journal record of the usage that is in no report yet, or `None` if there is none. It stays
+    /// valid until the next checkpoint, even after reports were sealed from it.
     #[must_use]
     pub fn checkpoint(&self) -> Option<JournalRecord> {
         self.open_since?;
         Some(self.unreported.checkpoint(self.last_seq.next()).into())
     }
 
-    /// The journal is synced up to and including this report.
+    /// Notes that the journal is synced up to and including this report.
     pub fn handle_written(&mut self, seq: Seq) {
         for sealed in self
             .sealed
@@ -417,7 +421,7 @@ impl Reporter {
         }
     }
 
-    /// The next report to send: written, and not sent yet or not answered for too long. In order.
+    /// Returns the next report to send, in order. It is on disk, and is either new or overdue.
     pub fn poll_send(&mut self, now: Mono) -> Option<Report> {
         let pause = self.pause_ms;
         if std::mem::take(&mut self.was_answered) {
@@ -444,7 +448,8 @@ impl Reporter {
         Some(next.report.clone())
     }
 
-    /// The connection is new, or the node cannot serve: everything unacknowledged goes out again.
+    /// Sends all unacknowledged reports again. Call this for a new connection, or if the node
+    /// cannot serve.
     pub fn handle_reconnected(&mut self) {
         self.pause_ms = REPEAT_MS;
         for sealed in &mut self.sealed {
@@ -452,10 +457,10 @@ impl Reporter {
         }
     }
 
-    /// What the ledger said of a report. An answer about another session is none of this
-    /// reporter's: reports of one that was lost may be answered after the next has begun. Nor is it
-    /// news that an earlier boot is fenced.
-    pub fn handle_answer(&mut self, answer: &SessionAnswer) -> Option<Event> {
+    /// Handles the ledger's reply to a report. A reply about another session is ignored, because a
+    /// lost session's reports may be answered after the next session has begun. So is a reply that
+    /// an earlier boot is fenced.
+    pub fn handle_answer(&mut self, answer: &SessionAnswer) -> Option<ReporterEvent> {
         if !self.concerns(answer) {
             return None;
         }
@@ -473,17 +478,17 @@ impl Reporter {
                 if self.sealed.is_empty() {
                     self.pause_ms = REPEAT_MS;
                 }
-                (last_seq > self.last_seq).then_some(Event::LedgerAhead)
+                (last_seq > self.last_seq).then_some(ReporterEvent::LedgerAhead)
             }
             ReportReply::Gap { expected } => {
                 for sealed in self.sealed.iter_mut().filter(|s| s.report.seq >= expected) {
                     sealed.sent_at = None;
                 }
-                (expected > self.last_seq.next()).then_some(Event::LedgerAhead)
+                (expected > self.last_seq.next()).then_some(ReporterEvent::LedgerAhead)
             }
-            ReportReply::Fenced => (answer.boot == self.boot).then_some(Event::Fenced),
-            ReportReply::Unknown | ReportReply::Expired => Some(Event::SessionLost),
-            ReportReply::HashMismatch { .. } => Some(Event::Mismatch),
+            ReportReply::Fenced => (answer.boot == self.boot).then_some(ReporterEvent::Fenced),
+            ReportReply::Unknown | ReportReply::Expired => Some(ReporterEvent::SessionLost),
+            ReportReply::HashMismatch { .. } => Some(ReporterEvent::Mismatch),
         }
     }
 
@@ -493,7 +498,7 @@ impl Reporter {
         answer.session == self.session
     }
 
-    /// A later boot of this same process (it still holds its journal's lock) goes on.
+    /// Continues under a new boot of the same process, which must still hold its journal's lock.
     pub fn handle_new_boot(&mut self, boot: Boot) {
         self.boot = boot;
         for sealed in &mut self.sealed {
@@ -502,8 +507,8 @@ impl Reporter {
         }
     }
 
-    /// Goes on in a new session after the old one was lost. Answers the reports whose fate is
-    /// unknown: they are kept in quarantine by the driver, never sent under the new session.
+    /// Continues in a new session after the old one was lost. Returns the reports that may or may
+    /// not have been applied. The driver quarantines them, and never sends them in the new session.
     pub fn move_to(&mut self, session: SessionId, boot: Boot) -> Vec<Report> {
         let unknown = self.sealed.drain(..).map(|sealed| sealed.report).collect();
         self.session = session;
@@ -592,7 +597,7 @@ mod tests {
         assert_eq!(reporter.handle_answer(&fenced(Boot(2))), None);
         assert_eq!(
             reporter.handle_answer(&fenced(Boot(3))),
-            Some(Event::Fenced)
+            Some(ReporterEvent::Fenced)
         );
     }
 

@@ -1,7 +1,7 @@
 //! [`Quarters`] keeps the unreported usage of meters apart by the quarter of an hour in which it
 //! happened, so that each report can have one date.
 
-use super::unreported::{MeterKey, Sums};
+use super::unreported::{MeterKey, UnreportedSums};
 use crate::base::ids::Units;
 use crate::base::time::LedgerTime;
 use crate::protocol::report_date::QUARTER_MS;
@@ -18,13 +18,13 @@ struct Quarter {
     /// When its oldest and its newest usage happened.
     first: LedgerTime,
     last: LedgerTime,
-    usage: Sums<MeterKey, Units>,
+    usage: UnreportedSums<MeterKey, Units>,
 }
 
 /// The sums of meters, by date.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Quarters {
-    undated: Sums<MeterKey, Units>,
+    undated: UnreportedSums<MeterKey, Units>,
     /// By the number of the quarter since 1970. None of them is empty.
     dated: BTreeMap<u64, Quarter>,
 }
@@ -39,7 +39,7 @@ impl Quarters {
         let quarter = quarter.or_insert_with(|| Quarter {
             first: happened,
             last: happened,
-            usage: Sums::default(),
+            usage: UnreportedSums::default(),
         });
         quarter.last = quarter.last.max(happened);
         quarter.usage.add(key, units);
@@ -55,7 +55,7 @@ impl Quarters {
     /// Lets `take` remove sums from the usage that is next to be reported, and returns its date.
     pub(super) fn take_oldest(
         &mut self,
-        take: impl FnOnce(&mut Sums<MeterKey, Units>),
+        take: impl FnOnce(&mut UnreportedSums<MeterKey, Units>),
     ) -> Option<LedgerTime> {
         if !self.undated.is_empty() {
             take(&mut self.undated);

@@ -11,11 +11,12 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Bound;
 
-/// Most bytes of lines in one report, both lists together; what is left goes into the next.
+/// The most bytes of lines in one report, for both lists together. The rest goes into the next
+/// report.
 pub const REPORT_BYTES_MAX: usize = 32 * 1024;
-/// What each list may always have of them; what one list leaves the other may use.
+/// The bytes that each of the two lists is guaranteed. One list may use what the other leaves.
 const LIST_BYTES: usize = REPORT_BYTES_MAX / 2;
-/// Fixed part of a line's size, beside its names.
+/// The size of a line without its names.
 const LINE_BYTES: usize = 32;
 
 /// The lines of a report, or of a checkpoint.
@@ -26,7 +27,7 @@ pub(super) type MeterKey = (Environment, Name, Name, Name);
 /// Usage that has not been sealed into a report yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unreported {
-    spent: Sums<AccountId, (Units, Units)>,
+    spent: UnreportedSums<AccountId, (Units, Units)>,
     /// How many of these accounts are those of single users.
     callers: usize,
     usage: Quarters,
@@ -60,7 +61,8 @@ impl Unreported {
         sum.map_or(0, |(leased, _)| *leased)
     }
 
-    /// Accounts of single users among those with a sum: as many as callers make up names.
+    /// The number of per-user accounts with unreported usage. Callers can invent any number of
+    /// them.
     pub(super) fn callers(&self) -> usize {
         self.callers
     }
@@ -113,16 +115,16 @@ impl Unreported {
     }
 }
 
-/// Sums that are taken out in turn.
+/// Sums by key, which are taken out in round-robin order.
 #[derive(Clone, Debug)]
-pub(super) struct Sums<K, V> {
+pub(super) struct UnreportedSums<K, V> {
     sums: BTreeMap<K, V>,
-    /// The last key taken out: the next one comes after it, so that what sorts late is not reported
-    /// late.
+    /// The last key that was taken out. The next one follows it, so that keys which sort last do
+    /// not starve.
     last: Option<K>,
 }
 
-impl<K, V> Default for Sums<K, V> {
+impl<K, V> Default for UnreportedSums<K, V> {
     fn default() -> Self {
         Self {
             sums: BTreeMap::new(),
@@ -131,14 +133,14 @@ impl<K, V> Default for Sums<K, V> {
     }
 }
 
-impl<K: Ord> Sums<K, Units> {
+impl<K: Ord> UnreportedSums<K, Units> {
     pub(super) fn add(&mut self, key: K, units: Units) {
         let sum = self.sums.entry(key).or_default();
         *sum = sum.saturating_add(units);
     }
 }
 
-impl<K: Ord + Clone, V> Sums<K, V> {
+impl<K: Ord + Clone, V> UnreportedSums<K, V> {
     pub(super) fn len(&self) -> usize {
         self.sums.len()
     }
@@ -151,7 +153,8 @@ impl<K: Ord + Clone, V> Sums<K, V> {
         self.sums.iter()
     }
 
-    /// The next sum, if its line fits the room in bytes that is left.
+    /// Takes out the next sum if its line fits into `room` bytes, and subtracts its size from
+    /// `room`.
     fn take_next(&mut self, room: &mut usize, name_bytes: impl Fn(&K) -> usize) -> Option<(K, V)> {
         let after = match &self.last {
             Some(last) => (Bound::Excluded(last), Bound::Unbounded),

@@ -12,12 +12,12 @@
 //! [`super::targets`] computes how much each edge should have, and [`super::row`] tracks what it
 //! has.
 
-use super::asks::{Asks, RETRY_MS};
-use super::contacts::Contacts;
+use super::asks::{CentralQueue, RETRY_MS};
+use super::contacts::EdgeContacts;
 use super::mode::{Mode, SATURATED_PER_HOUR_MIN};
 use super::refunds::Refunds;
-use super::row::{Row, Told};
-use super::targets::{self, Asker};
+use super::row::{EdgeShare, SentShare};
+use super::targets::{self, DemandingEdge};
 use super::tick::Tick;
 use crate::base::ids::{AskNo, Boot, ContactNo, Rev, Units};
 use crate::base::time::Mono;
@@ -57,9 +57,9 @@ pub(super) const NO_RATE: Bound = Bound::Rate {
 };
 
 /// The inputs of one visit to an allocation.
-pub(super) struct Look<'a> {
+pub(super) struct VisitInputs<'a> {
     pub(super) now: Mono,
-    pub(super) contacts: &'a Contacts,
+    pub(super) contacts: &'a EdgeContacts,
     /// True if the issuer may grant: the epoch is open and its view is confirmed.
     pub(super) gives: bool,
     /// True if the epoch may be about to open or to receive handed-over buckets.
@@ -72,9 +72,9 @@ pub(super) struct Look<'a> {
 
 /// The results of one visit to an allocation.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct VisitResults {
     /// The shares to send, with the contact that each is bound to.
-    pub(super) told: Vec<(Boot, ContactNo, Told)>,
+    pub(super) told: Vec<(Boot, ContactNo, SentShare)>,
     /// Answers to asks.
     pub(super) answers: Vec<(Boot, AskAnswer)>,
     /// The time of the next visit, or `None` if the allocation can be forgotten.
@@ -99,8 +99,8 @@ pub(super) struct Allocation {
     fastest: Rate,
     /// The central bucket, which holds what is not granted. For permits only its cap matters.
     own: Bucket,
-    rows: BTreeMap<Boot, Row>,
-    asks: Asks,
+    rows: BTreeMap<Boot, EdgeShare>,
+    asks: CentralQueue,
     pub(super) mode: Mode,
     /// See [`UNRECALLED_MS`].
     empty_until: Mono,
@@ -132,7 +132,7 @@ impl Allocation {
             fastest: whole.refill,
             own: Bucket::empty(since.unwrap_or(now), whole.refill, whole.cap),
             rows: BTreeMap::new(),
-            asks: Asks::default(),
+            asks: CentralQueue::default(),
             mode: Mode::Shared,
             empty_until: since.unwrap_or(now).plus_ms(UNRECALLED_MS),
             cheap_until: Mono(0),
@@ -313,7 +313,7 @@ impl Allocation {
             }
         }
         // An edge with a share of a saturated rate does not ask for the central bucket's units.
-        if self.mode != Mode::Saturated || !self.rows.get(&boot).is_some_and(Row::holds) {
+        if self.mode != Mode::Saturated || !self.rows.get(&boot).is_some_and(EdgeShare::holds) {
             sum.put_parts(now, self.own.parts(now));
         }
         Some(sum.parts(now))
@@ -371,27 +371,27 @@ impl Allocation {
     }
 
     /// Does whatever is due: frees shares, recomputes targets, sends shares and answers asks.
-    pub(super) fn look(&mut self, mut look: Look<'_>) -> Seen {
-        let Look { now, .. } = look;
-        let mut seen = Seen::default();
+    pub(super) fn visit(&mut self, mut visit: VisitInputs<'_>) -> VisitResults {
+        let VisitInputs { now, .. } = visit;
+        let mut seen = VisitResults::default();
         // An edge that is lost or silent sends no message that would trigger this.
         self.is_news |= self.rows.values().any(|row| row.is_gone(now));
-        if look.frees {
-            self.rows.values_mut().for_each(Row::release);
+        if visit.frees {
+            self.rows.values_mut().for_each(EdgeShare::release);
         }
         self.rows.retain(|_, row| !row.is_idle(now));
         self.resize_own_bucket(now);
         for (boot, row) in &mut self.rows {
-            if look.contacts.live(now, *boot) == Some(row.contact)
+            if visit.contacts.live(now, *boot) == Some(row.contact)
                 && let Some(told) = row.repeat(now)
             {
                 seen.told.push((*boot, row.contact, told));
             }
         }
-        let is_early = look.is_beginning && matches!(self.bound, Bound::Rate { .. });
+        let is_early = visit.is_beginning && matches!(self.bound, Bound::Rate { .. });
         let next;
-        if look.gives {
-            self.recall(now, look.contacts);
+        if visit.gives {
+            self.recall(now, visit.contacts);
             // A share that grew now would take capacity from the central bucket without any of the
             // units that are about to be handed over.
             if !is_early && self.tick.take(now) {
@@ -399,12 +399,12 @@ impl Allocation {
                     .divided_at
                     .is_none_or(|at| now.since_ms(at) >= DIVIDE_MS)
                 {
-                    self.aim(now, look.contacts);
+                    self.aim(now, visit.contacts);
                 }
-                self.give(&mut look, &mut seen);
+                self.give(&mut visit, &mut seen);
             }
-            let comes_back = self.mode.is_undivided() && self.rows.values().any(Row::holds);
-            let more_comes = comes_back || look.is_beginning;
+            let comes_back = self.mode.is_undivided() && self.rows.values().any(EdgeShare::holds);
+            let more_comes = comes_back || visit.is_beginning;
             (seen.answers, next) = self.asks.serve(
                 (now, more_comes),
                 self.bound.whole(),
@@ -417,7 +417,7 @@ impl Allocation {
                 self.asks.refunds = Refunds::default();
             }
         } else {
-            (seen.answers, next) = self.asks.refuse((now, look.is_beginning), DIVIDE_MS);
+            (seen.answers, next) = self.asks.refuse((now, visit.is_beginning), DIVIDE_MS);
         }
         if is_early {
             // The units may yet be handed over, so a check that timed out here is not refused.
@@ -425,13 +425,13 @@ impl Allocation {
                 answer.retry_ms = answer.retry_ms.map(|_| AskAnswer::ASK_AGAIN);
             }
         }
-        seen.due = self.next_look(now, next);
+        seen.due = self.next_visit(now, next);
         seen
     }
 
     /// Recalls all shares instead of refusing a check whose units may be at another edge, or may
     /// have overflowed a share with room for only one check.
-    fn recall(&mut self, now: Mono, contacts: &Contacts) {
+    fn recall(&mut self, now: Mono, contacts: &EdgeContacts) {
         if self.mode != Mode::Shared || now < self.empty_until.max(self.cheap_until) {
             return;
         }
@@ -439,7 +439,7 @@ impl Allocation {
         let Some(asker) = self.asks.unserved(now, whole, &mut self.own) else {
             return;
         };
-        let may_have = |(boot, row): (&Boot, &Row)| {
+        let may_have = |(boot, row): (&Boot, &EdgeShare)| {
             let is_narrow = row.counted().cap < row.cost.saturating_mul(2);
             (*boot != asker || is_narrow) && row.holds() && contacts.live(now, *boot).is_some()
         };
@@ -455,7 +455,7 @@ impl Allocation {
 
     /// The sum of all shares that count against the limit.
     fn given(&self) -> Share {
-        let counted = self.rows.values().map(Row::counted);
+        let counted = self.rows.values().map(EdgeShare::counted);
         counted.fold(Share::NONE, Share::plus)
     }
 
@@ -473,23 +473,23 @@ impl Allocation {
     }
 
     /// Computes the target share of each edge.
-    fn aim(&mut self, now: Mono, contacts: &Contacts) {
+    fn aim(&mut self, now: Mono, contacts: &EdgeContacts) {
         self.divided_at = Some(now);
         self.is_news = false;
         let whole = self.bound.whole();
         // An edge without a live contact cannot be granted anything.
         let asks =
-            |boot: &Boot, row: &Row| row.want(now) > 0 && contacts.live(now, *boot).is_some();
-        let asker = |row: &Row| Asker {
+            |boot: &Boot, row: &EdgeShare| row.want(now) > 0 && contacts.live(now, *boot).is_some();
+        let asker = |row: &EdgeShare| DemandingEdge {
             want: row.want(now),
             cost: row.cost,
-            clump: row.clump.max(row.cost),
+            batch: row.batch.max(row.cost),
             served: row.turn(now),
             pressed: row.pressed,
             needs_share: row.needs_share,
         };
         let asking = self.rows.iter().filter(|(boot, row)| asks(boot, row));
-        let askers: Vec<Asker> = asking.map(|(_, row)| asker(row)).collect();
+        let askers: Vec<DemandingEdge> = asking.map(|(_, row)| asker(row)).collect();
         let parts = match self.bound {
             Bound::Permits(permits) => targets::of_permits(permits, &askers),
             Bound::Rate { .. } => {
@@ -529,10 +529,10 @@ impl Allocation {
     /// free part to an edge without one. Returns `false`, and changes nothing, if that is not enough.
     ///
     /// Following the demand of a quiet customer would move the shares back and forth with each request.
-    fn keep_ample_shares(&mut self, now: Mono, contacts: &Contacts) -> bool {
+    fn keep_ample_shares(&mut self, now: Mono, contacts: &EdgeContacts) -> bool {
         let free = self.mode.divided(self.bound.whole().less(self.given()));
-        let is_new = |row: &Row| !row.holds() && row.want(now) > 0;
-        let is_content = |(boot, row): (&Boot, &Row)| match contacts.live(now, *boot) {
+        let is_new = |row: &EdgeShare| !row.holds() && row.want(now) > 0;
+        let is_content = |(boot, row): (&Boot, &EdgeShare)| match contacts.live(now, *boot) {
             Some(_) if is_new(row) => row.has_ample(now, free),
             Some(contact) if row.holds() => {
                 let is_current = row.contact == contact && !row.is_gone(now);
@@ -541,7 +541,7 @@ impl Allocation {
             _ => !row.holds() && !is_new(row),
         };
         let keeps = !self.is_over()
-            && self.rows.values().any(Row::holds)
+            && self.rows.values().any(EdgeShare::holds)
             && self.rows.values().filter(|row| is_new(row)).count() <= 1
             && self.rows.iter().all(is_content);
         if keeps {
@@ -555,7 +555,7 @@ impl Allocation {
     /// Drops the targets that differ too little from the current share to be worth a message.
     fn damp(&mut self, is_over: bool) {
         let used_up = self.mode == Mode::Saturated;
-        let is_short = |row: &Row| {
+        let is_short = |row: &EdgeShare| {
             let aim = row.aim.unwrap_or_default();
             is_below(row.share(), aim, SHORT_PERCENT)
         };
@@ -588,8 +588,8 @@ impl Allocation {
 
     /// Sends smaller shares, and grows others from what is free. Edges furthest below their target
     /// go first.
-    fn give(&mut self, look: &mut Look<'_>, seen: &mut Seen) {
-        let (now, used_up) = (look.now, self.mode == Mode::Saturated);
+    fn give(&mut self, visit: &mut VisitInputs<'_>, seen: &mut VisitResults) {
+        let (now, used_up) = (visit.now, self.mode == Mode::Saturated);
         let left = self.bound.whole().less(self.given());
         let mut free = match self.bound {
             Bound::Rate { .. } if used_up => {
@@ -607,7 +607,7 @@ impl Allocation {
         order.sort_unstable();
         for (_, boot) in order {
             let (Some(row), Some(contact)) =
-                (self.rows.get_mut(&boot), look.contacts.live(now, boot))
+                (self.rows.get_mut(&boot), visit.contacts.live(now, boot))
             else {
                 continue;
             };
@@ -626,9 +626,9 @@ impl Allocation {
                 self.served = self.served.saturating_add(1);
                 row.serve(now, self.served);
             }
-            *look.last_rev = look.last_rev.next();
-            let told = Told {
-                rev: *look.last_rev,
+            *visit.last_rev = visit.last_rev.next();
+            let told = SentShare {
+                rev: *visit.last_rev,
                 share,
                 brings,
                 used_up,
@@ -641,14 +641,14 @@ impl Allocation {
 
     /// The time of the next visit. Returns `None` if no edge has a row and the bucket is full,
     /// which is the same state as if the account had never been used.
-    fn next_look(&mut self, now: Mono, asks: Option<Mono>) -> Option<Mono> {
+    fn next_visit(&mut self, now: Mono, asks: Option<Mono>) -> Option<Mono> {
         let divided = self.divided_at.map(|at| at.plus_ms(DIVIDE_MS));
         let soon = divided
             .filter(|at| *at > now)
             .unwrap_or(now.plus_ms(DIVIDE_MS));
-        let is_moving = self.is_news || self.rows.values().any(Row::is_moving);
+        let is_moving = self.is_news || self.rows.values().any(EdgeShare::is_moving);
         let moving = is_moving.then(|| self.tick.wait(now, soon));
-        let quiet = self.rows.values().map(Row::quiet_at).min();
+        let quiet = self.rows.values().map(EdgeShare::quiet_at).min();
         let next = [asks, moving, quiet.map(|at| at.max(soon))];
         if let Some(next) = next.into_iter().flatten().min() {
             return Some(next);

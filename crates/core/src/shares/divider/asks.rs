@@ -1,4 +1,4 @@
-//! [`Asks`] queues the checks that wait for units from the issuer's central bucket. The edge that
+//! [`CentralQueue`] queues the checks that wait for units from the issuer's central bucket. The edge that
 //! was served least recently goes first.
 //!
 //! No check waits longer than [`ASK_WAIT_MS`]. If its units cannot be there by then, it is refused
@@ -6,7 +6,7 @@
 //! bucket.
 
 use super::refunds::Refunds;
-use super::row::Row;
+use super::row::EdgeShare;
 use crate::base::ids::{AskNo, Boot, Units};
 use crate::base::time::Mono;
 use crate::model::rate::Bucket;
@@ -28,7 +28,7 @@ pub(super) const RETRY_MS: u64 = 1000;
 const _: () = assert!(ASK_WAIT_MS < ASK_TTL_MS);
 
 #[derive(Clone, Copy, Debug)]
-struct Waiting {
+struct QueuedAsk {
     boot: Boot,
     number: AskNo,
     cost: Units,
@@ -39,20 +39,20 @@ struct Waiting {
 
 /// The checks that wait for the central bucket of one account.
 #[derive(Default)]
-pub(super) struct Asks {
+pub(super) struct CentralQueue {
     /// In order of arrival.
-    waiting: Vec<Waiting>,
+    waiting: Vec<QueuedAsk>,
     pub(super) refunds: Refunds,
 }
 
-impl Asks {
+impl CentralQueue {
     /// Queues an ask and ignores repeats. If its edge has too many waiting, the oldest one is
     /// dropped without an answer. If the account has too many waiting, the ask is refused at once,
     /// because without an answer the edge would consider this node unreachable and might let the
     /// check pass.
     pub(super) fn push(&mut self, now: Mono, boot: Boot, ask: &Ask) -> Option<AskAnswer> {
         let number = ask.number;
-        let theirs = |waiting: &Waiting| waiting.boot == boot;
+        let theirs = |waiting: &QueuedAsk| waiting.boot == boot;
         if self.waiting.iter().any(|w| theirs(w) && w.number == number) {
             return None;
         }
@@ -61,7 +61,7 @@ impl Asks {
         {
             self.waiting.remove(at);
         }
-        let waiting = Waiting {
+        let waiting = QueuedAsk {
             boot,
             number,
             cost: ask.cost.max(1),
@@ -119,7 +119,7 @@ impl Asks {
         (now, more_comes): (Mono, bool),
         whole: Share,
         own: &mut Bucket,
-        rows: &mut BTreeMap<Boot, Row>,
+        rows: &mut BTreeMap<Boot, EdgeShare>,
         served: &mut u64,
     ) -> (Vec<(Boot, AskAnswer)>, Option<Mono>) {
         let mut answers = Vec::new();
@@ -127,7 +127,7 @@ impl Asks {
         // The units that are promised to checks earlier in the order.
         let mut ahead: Units = 0;
         let mut next = None;
-        let mut order = Order::new(std::mem::take(&mut self.waiting), rows);
+        let mut order = AskOrder::new(std::mem::take(&mut self.waiting), rows);
         while let Some(mut waiting) = order.next(rows) {
             if ahead == 0 && own.take(now, waiting.cost) {
                 *served = served.saturating_add(1);
@@ -178,9 +178,9 @@ impl Asks {
 
 /// The order in which checks are served. The next one is always the first check of the edge that
 /// was served least recently. Among edges that were never served, the earliest check wins.
-struct Order {
+struct AskOrder {
     /// The checks of each edge, with their positions in order of arrival.
-    waiting: BTreeMap<Boot, VecDeque<(usize, Waiting)>>,
+    waiting: BTreeMap<Boot, VecDeque<(usize, QueuedAsk)>>,
     /// Edges ordered by when they were served, and then by the position of their first check.
     edges: BTreeSet<(u64, usize, Boot)>,
     /// The edge of the check returned last. It is reinserted later, because it may have been
@@ -188,8 +188,8 @@ struct Order {
     last: Option<Boot>,
 }
 
-impl Order {
-    fn new(all: Vec<Waiting>, rows: &BTreeMap<Boot, Row>) -> Self {
+impl AskOrder {
+    fn new(all: Vec<QueuedAsk>, rows: &BTreeMap<Boot, EdgeShare>) -> Self {
         let mut waiting: BTreeMap<Boot, VecDeque<_>> = BTreeMap::new();
         for (place, one) in all.into_iter().enumerate() {
             waiting.entry(one.boot).or_default().push_back((place, one));
@@ -202,7 +202,7 @@ impl Order {
         }
     }
 
-    fn next(&mut self, rows: &BTreeMap<Boot, Row>) -> Option<Waiting> {
+    fn next(&mut self, rows: &BTreeMap<Boot, EdgeShare>) -> Option<QueuedAsk> {
         if let Some(boot) = self.last
             && let Some(theirs) = self.waiting.get(&boot)
         {
@@ -217,15 +217,15 @@ impl Order {
 
 fn place_of(
     boot: Boot,
-    theirs: &VecDeque<(usize, Waiting)>,
-    rows: &BTreeMap<Boot, Row>,
+    theirs: &VecDeque<(usize, QueuedAsk)>,
+    rows: &BTreeMap<Boot, EdgeShare>,
 ) -> Option<(u64, usize, Boot)> {
     let (place, _) = theirs.front()?;
-    let served = rows.get(&boot).map_or(0, Row::served);
+    let served = rows.get(&boot).map_or(0, EdgeShare::served);
     Some((served, *place, boot))
 }
 
-impl Waiting {
+impl QueuedAsk {
     /// When `own` will have supplied the units `needed` for this check and those before it, or
     /// `None` if it never will.
     fn served_at(self, now: Mono, needed: Units, own: &mut Bucket) -> Option<Mono> {
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn asks_beyond_the_bound_are_refused_at_once() {
-        let mut asks = Asks::default();
+        let mut asks = CentralQueue::default();
         let mut refused = 0;
         for edge in 0..70 {
             for number in 0..8 {
@@ -280,12 +280,13 @@ mod tests {
 
     #[test]
     fn the_edge_served_longest_ago_is_next_while_others_are_served() {
-        let mut asks = Asks::default();
+        let mut asks = CentralQueue::default();
         for (number, edge) in [1, 2, 1, 3, 2, 1].into_iter().enumerate() {
             asks.push(Mono(1), Boot(edge), &ask(number as u64));
         }
-        let mut rows: BTreeMap<Boot, Row> =
-            (1..4).map(|edge| (Boot(edge), Row::default())).collect();
+        let mut rows: BTreeMap<Boot, EdgeShare> = (1..4)
+            .map(|edge| (Boot(edge), EdgeShare::default()))
+            .collect();
         rows.get_mut(&Boot(3)).unwrap().serve(Mono(1), 1);
         let whole = Share {
             refill: crate::model::rate::Rate::per_hour(3600).unwrap(),

@@ -1,4 +1,4 @@
-//! [`Contacts`] tracks which edges are in contact with this node.
+//! [`EdgeContacts`] tracks which edges are in contact with this node.
 //!
 //! A contact lasts while keepalives arrive. The node counts from the receipt of the latest
 //! keepalive, and one percent longer than the edge does ([`outlast`]). An expired contact never
@@ -15,23 +15,23 @@ use crate::planted::planted;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug)]
-struct Contact {
+struct EdgeContact {
     number: ContactNo,
     ends_at: Mono,
 }
 
 /// The live contacts of this node, and the expired ones whose end is not yet confirmed.
 #[derive(Default)]
-pub(super) struct Contacts {
+pub(super) struct EdgeContacts {
     /// The latest contact of each edge boot.
-    latest: BTreeMap<Boot, Contact>,
+    latest: BTreeMap<Boot, EdgeContact>,
     /// Expired contacts and the latest time they can have ended, until a confirmation proves the
     /// end.
     ended: BTreeMap<(Boot, ContactNo), Mono>,
     last: ContactNo,
 }
 
-impl Contacts {
+impl EdgeContacts {
     /// Handles a keepalive. Returns the number of the contact that it extends or starts.
     pub(super) fn hear(&mut self, received: Received, boot: Boot) -> ContactNo {
         let Received(now) = received;
@@ -49,7 +49,7 @@ impl Contacts {
         }
         self.last = self.last.next();
         let number = self.last;
-        self.latest.insert(boot, Contact { number, ends_at });
+        self.latest.insert(boot, EdgeContact { number, ends_at });
         number
     }
 

@@ -1,12 +1,12 @@
 //! [`EdgeLiveness`] notices silent edges and reports them to the ledger
-//! ([`crate::ledger::absence`]).
+//! ([`crate::ledger::tables::absence`]).
 //!
 //! Safety depends on one duration here. An edge is declared gone only after this node has *seen*
 //! its absence in the ledger for as long as a new epoch waits for old shares to expire. A node that
 //! extended the edge's contact without knowing of the absence relied on an earlier confirmation,
 //! which has expired by then.
 
-use super::contacts::Contacts;
+use super::contacts::EdgeContacts;
 use super::epoch::outlived_ms;
 use crate::base::ids::Boot;
 use crate::base::time::Mono;
@@ -35,7 +35,7 @@ pub(super) struct EdgeLiveness {
     back: BTreeSet<Boot>,
     /// When the edges in `back` may be reported next.
     back_at: Mono,
-    unsaid: Attendance,
+    unsent: Attendance,
 }
 
 impl EdgeLiveness {
@@ -51,14 +51,20 @@ impl EdgeLiveness {
 
     /// Does the periodic work. `misses` is true if silence is meaningful here, which requires that
     /// this node owns slots and that its view is confirmed.
-    pub(super) fn call(&mut self, now: Mono, ledger: &Ledger, contacts: &Contacts, misses: bool) {
+    pub(super) fn call(
+        &mut self,
+        now: Mono,
+        ledger: &Ledger,
+        contacts: &EdgeContacts,
+        misses: bool,
+    ) {
         while now >= self.back_at
-            && self.unsaid.back.len() < LINES_MAX
+            && self.unsent.back.len() < LINES_MAX
             && let Some(boot) = self.back.pop_first()
         {
-            self.unsaid.back.push(boot);
+            self.unsent.back.push(boot);
         }
-        if !self.unsaid.back.is_empty() {
+        if !self.unsent.back.is_empty() {
             self.back_at = now.plus_ms(BACK_MS);
         }
         if self.called_at.is_some_and(|at| now.since_ms(at) < CALL_MS) {
@@ -73,8 +79,8 @@ impl EdgeLiveness {
                 let absence = (boot, absence.since);
                 let at = seen.get(&absence).copied().unwrap_or(now);
                 self.seen.insert(absence, at);
-                if now.since_ms(at) >= outlived_ms() && self.unsaid.gone.len() < LINES_MAX {
-                    self.unsaid.gone.push(absence);
+                if now.since_ms(at) >= outlived_ms() && self.unsent.gone.len() < LINES_MAX {
+                    self.unsent.gone.push(absence);
                 }
             }
             if !misses || contacts.live(now, boot).is_some() {
@@ -84,9 +90,9 @@ impl EdgeLiveness {
                 silent.get(&boot).copied().unwrap_or((now, PATIENCE_MS));
             if absence.is_none()
                 && now.since_ms(since) >= patience
-                && self.unsaid.silent.len() < LINES_MAX
+                && self.unsent.silent.len() < LINES_MAX
             {
-                self.unsaid.silent.push(boot);
+                self.unsent.silent.push(boot);
                 (since, patience) = (now, patience.saturating_mul(2).min(PATIENCE_MAX_MS));
             }
             self.silent.insert(boot, (since, patience));
@@ -95,7 +101,7 @@ impl EdgeLiveness {
 
     /// Takes the pending report for the ledger.
     pub(super) fn pop(&mut self) -> Option<Attendance> {
-        let unsaid = std::mem::take(&mut self.unsaid);
-        (unsaid != Attendance::default()).then_some(unsaid)
+        let unsent = std::mem::take(&mut self.unsent);
+        (unsent != Attendance::default()).then_some(unsent)
     }
 }

@@ -41,7 +41,6 @@ mod targets;
 mod tick;
 mod timers;
 
-pub use crate::protocol::message::ASKS_MAX;
 pub use asks::{ACCOUNT_ASKS_MAX, ASK_WAIT_MS};
 pub use cardinality::{CALLERS_MAX, CUSTOMER_CALLERS_MAX};
 
@@ -56,21 +55,21 @@ use crate::protocol::message::{
     AskAnswer, Demand, DemandLine, Rejoin, Rejoined, ShareLine, Shares, SharesOutcome, SlotDemand,
     Standing,
 };
-use allocation::{Allocation, Look};
+use allocation::{Allocation, VisitInputs};
 use cardinality::CardinalityLimit;
-use contacts::Contacts;
+use contacts::EdgeContacts;
 use epoch::EpochState;
 use estimates::InUse;
 use future_epoch::FutureEpochBuffer;
 use handover::ToHandOver;
 use liveness::EdgeLiveness;
 use mode::Mode;
-use outbox::Outbox;
+use outbox::DividerOutbox;
 use std::collections::{BTreeMap, BTreeSet};
 use timers::Timers;
 
 /// The most accounts visited in one call of [`Divider::handle_timeout`].
-const LOOKS_MAX: usize = 4096;
+const VISITS_MAX: usize = 4096;
 
 /// The node's view of the cluster, which the driver passes in with every input.
 #[derive(Clone, Copy)]
@@ -93,7 +92,7 @@ impl View<'_> {
 
 /// Counts for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct DividerStats {
     /// Shares sent, including repeats.
     pub shares: u64,
     /// Shares of former epochs that were adopted.
@@ -116,7 +115,7 @@ pub struct Counts {
     pub inherited: u64,
 }
 
-impl Counts {
+impl DividerStats {
     /// Counts a rate entering a mode.
     fn note(&mut self, mode: Mode) {
         match mode {
@@ -130,7 +129,7 @@ impl Counts {
 /// The state machine that divides rates and permits between edges, for one boot of a node.
 pub struct Divider {
     me: (NodeId, Boot),
-    contacts: Contacts,
+    contacts: EdgeContacts,
     liveness: EdgeLiveness,
     future_epoch: FutureEpochBuffer,
     to_hand_over: ToHandOver,
@@ -142,10 +141,10 @@ pub struct Divider {
     cardinality: CardinalityLimit,
     in_use: InUse,
     timers: Timers,
-    outbox: Outbox,
+    outbox: DividerOutbox,
     routes_seen: Option<u64>,
     revision_seen: Revision,
-    counts: Counts,
+    counts: DividerStats,
 }
 
 impl Divider {
@@ -154,7 +153,7 @@ impl Divider {
     pub fn new(node: NodeId, boot: Boot) -> Self {
         Self {
             me: (node, boot),
-            contacts: Contacts::default(),
+            contacts: EdgeContacts::default(),
             liveness: EdgeLiveness::default(),
             future_epoch: FutureEpochBuffer::default(),
             to_hand_over: ToHandOver::default(),
@@ -164,16 +163,16 @@ impl Divider {
             cardinality: CardinalityLimit::default(),
             in_use: InUse::default(),
             timers: Timers::default(),
-            outbox: Outbox::default(),
+            outbox: DividerOutbox::default(),
             routes_seen: None,
             revision_seen: Revision::default(),
-            counts: Counts::default(),
+            counts: DividerStats::default(),
         }
     }
 
     /// Counts since the start.
     #[must_use]
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> DividerStats {
         self.counts
     }
 
@@ -265,11 +264,11 @@ impl Divider {
         self.end_contacts(now, view);
         let misses = !self.slots.is_empty() && view.holds(now);
         self.liveness.call(now, view.ledger, &self.contacts, misses);
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..VISITS_MAX {
             let Some(account) = self.timers.due(now) else {
                 break;
             };
-            self.look(now, view, &account);
+            self.visit(now, view, &account);
         }
     }
 
@@ -362,7 +361,7 @@ impl Divider {
             }
         }
         for account in touched.into_iter().chain(&crowded) {
-            self.look(now, view, account);
+            self.visit(now, view, account);
         }
     }
 
@@ -445,7 +444,7 @@ impl Divider {
     }
 
     /// Does what is due for an account, and schedules its next visit.
-    fn look(&mut self, now: Mono, view: &View<'_>, account: &AccountId) {
+    fn visit(&mut self, now: Mono, view: &View<'_>, account: &AccountId) {
         let slot = account.slot();
         let Some(state) = self.slots.get_mut(&slot) else {
             return;
@@ -462,7 +461,7 @@ impl Divider {
         }
         let is_beginning = is_beginning || (slow_rates_wait && allocation.starts_slowly());
         let mode = allocation.mode;
-        let seen = allocation.look(Look {
+        let seen = allocation.visit(VisitInputs {
             now,
             contacts: &self.contacts,
             gives,

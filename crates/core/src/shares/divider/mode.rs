@@ -12,7 +12,7 @@
 //! Safety does not depend on the mode. `docs/internals/rates.md` explains the transitions. The set
 //! of modes and tuning constants is frozen.
 
-use super::targets::{self, Asker, percent};
+use super::targets::{self, DemandingEdge, percent};
 use crate::base::ids::Units;
 use crate::base::time::Mono;
 use crate::model::rate::Rate;
@@ -30,13 +30,13 @@ const WANTED_PERCENT: u64 = 115;
 /// A rate stays saturated while edges want more than this percentage of it.
 const STILL_WANTED_PERCENT: u64 = 100;
 /// Caps with room for this many checks or batches each overflow too rarely to matter.
-const ROOMY_CLUMPS: u64 = 8;
+const ROOMY_BATCHES: u64 = 8;
 /// A rate below this many units per hour (one per second) never becomes saturated, because its
 /// shares would change before they held a whole unit.
 pub(super) const SATURATED_PER_HOUR_MIN: u64 = 3600;
 
 /// Shares are recalled only for rates of up to this many checks per hour (200 per second). Every
-/// check is then a round trip, and an edge has at most [`super::ASKS_MAX`] in flight.
+/// check is then a round trip, and an edge has at most [`crate::protocol::message::ASKS_MAX`] in flight.
 const RECALLED_PER_HOUR_MAX: u64 = 720_000;
 /// A recall lasts as long as the rate takes to allow this many checks, because each recalled share
 /// loses its fraction of a unit. The next two constants bound that duration.
@@ -61,7 +61,13 @@ pub(super) enum Mode {
 impl Mode {
     /// The next mode for the given demand. `has_cheap` is true if some checks are so cheap that
     /// there would be [too many](Self::are_too_many) to ask for.
-    pub(super) fn next(self, now: Mono, whole: Share, askers: &[Asker], has_cheap: bool) -> Self {
+    pub(super) fn next(
+        self,
+        now: Mono,
+        whole: Share,
+        askers: &[DemandingEdge],
+        has_cheap: bool,
+    ) -> Self {
         let least = if self == Self::Saturated {
             STILL_WANTED_PERCENT
         } else {
@@ -86,18 +92,21 @@ impl Mode {
     /// The demand that counts towards saturation. If caps are small and every check could be a
     /// round trip, only demand that shares would serve well counts. That is none if the caps have
     /// room for just one check, and otherwise the [usable](targets::usable) part.
-    fn wanted_of_shares(self, whole: Share, askers: &[Asker], has_cheap: bool) -> u64 {
+    fn wanted_of_shares(self, whole: Share, askers: &[DemandingEdge], has_cheap: bool) -> u64 {
         let wanted = targets::sum(askers.iter().map(|asker| asker.want));
-        let clumps = targets::sum(askers.iter().map(|asker| asker.clump));
+        let batches = targets::sum(askers.iter().map(|asker| asker.batch));
         let cap = self.divided(whole).cap;
-        let cannot_ask = |asker: &Asker| asker.needs_share || Self::are_too_many(whole, asker.cost);
-        if cap >= clumps.saturating_mul(ROOMY_CLUMPS) || has_cheap || askers.iter().any(cannot_ask)
+        let cannot_ask =
+            |asker: &DemandingEdge| asker.needs_share || Self::are_too_many(whole, asker.cost);
+        if cap >= batches.saturating_mul(ROOMY_BATCHES)
+            || has_cheap
+            || askers.iter().any(cannot_ask)
         {
             wanted
         } else if targets::is_too_small(cap, askers, false) {
             0
         } else {
-            targets::usable(wanted, cap, clumps)
+            targets::usable(wanted, cap, batches)
         }
     }
 
@@ -143,10 +152,10 @@ mod tests {
             refill: Rate::per_hour(1000 * 3600).unwrap(),
             cap: 120,
         };
-        let asker = Asker {
+        let asker = DemandingEdge {
             want: 2000 * 3600,
             cost: 20,
-            clump: 20,
+            batch: 20,
             served: 0,
             pressed: true,
             needs_share: false,

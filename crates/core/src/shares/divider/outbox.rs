@@ -1,4 +1,4 @@
-//! [`Outbox`] batches the divider's output into as few messages as possible.
+//! [`DividerOutbox`] batches the divider's output into as few messages as possible.
 
 use crate::base::ids::{Boot, ContactNo, Epoch, Slot};
 use crate::model::share::SHARE_LINES_MAX;
@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 /// Shares, answers and rejections that are waiting to be sent, grouped by edge.
 #[derive(Default)]
-pub(super) struct Outbox {
+pub(super) struct DividerOutbox {
     lines: BTreeMap<(Boot, Slot, Epoch, ContactNo), ShareLines>,
     /// Rejections for slots that this node does not own, and for fenced boots.
     refused: BTreeMap<(Boot, Slot), SharesOutcome>,
 }
 
-impl Outbox {
+impl DividerOutbox {
     /// The pending lines for one edge and slot.
     pub(super) fn lines(
         &mut self,

@@ -17,13 +17,13 @@ use std::collections::VecDeque;
 const KEPT_MAX: usize = 2 * ASKS_MAX;
 
 #[derive(Clone, Copy, Debug)]
-struct Taken {
+struct RefundableUnits {
     ask: (Boot, AskNo),
     cost: Units,
     at: Mono,
 }
 
-impl Taken {
+impl RefundableUnits {
     /// The refund if it were claimed now, in fractions of a unit.
     fn parts(self, now: Mono, rate: Rate) -> u64 {
         let came = rate
@@ -39,7 +39,7 @@ impl Taken {
 /// Recent grants that can still be refunded. All were made under the current limit, while the
 /// shares were within it.
 #[derive(Default)]
-pub(super) struct Refunds(VecDeque<Taken>);
+pub(super) struct Refunds(VecDeque<RefundableUnits>);
 
 impl Refunds {
     /// Records that units of `rate` were granted to an ask.
@@ -49,7 +49,7 @@ impl Refunds {
         {
             self.0.pop_front();
         }
-        self.0.push_back(Taken { ask, cost, at: now });
+        self.0.push_back(RefundableUnits { ask, cost, at: now });
     }
 
     /// Returns the refund for an ask in fractions of a unit. A repeated claim gets 0.

@@ -1,4 +1,4 @@
-//! [`Row`] tracks one edge's share of one account, and the edge's demand.
+//! [`EdgeShare`] tracks one edge's share of one account, and the edge's demand.
 //!
 //! A share counts against the limit until the edge acknowledges the next one or reports that it
 //! holds nothing. A share that was sent but not acknowledged counts as well, and so do permits in
@@ -34,7 +34,7 @@ const AMPLE_TIMES: u64 = 4;
 
 /// A share as it was sent to the edge.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Told {
+pub(super) struct SentShare {
     pub(super) rev: Rev,
     pub(super) share: Share,
     pub(super) brings: Units,
@@ -43,16 +43,16 @@ pub(super) struct Told {
 
 /// What one edge holds and wants of one account.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Row {
+pub(super) struct EdgeShare {
     /// The contact that its shares are bound to.
     pub(super) contact: ContactNo,
     /// The last share that was acknowledged or adopted.
-    held: Told,
+    held: SentShare,
     /// The permits in use beyond `held`, as last reported, and when the edge was last asked.
     beyond: Units,
     beyond_at: Mono,
     /// The next share, which is not acknowledged yet, and when it was last sent.
-    told: Option<(Told, Mono)>,
+    told: Option<(SentShare, Mono)>,
     /// True if the contact has provably ended. Its share is freed as soon as the epoch allows.
     over: bool,
     demand: u64,
@@ -63,7 +63,7 @@ pub(super) struct Row {
     /// The largest single check.
     pub(super) cost: Units,
     /// The units that the edge's checks want at once.
-    pub(super) clump: Units,
+    pub(super) batch: Units,
     heard_at: Mono,
     /// The edge's position in the order of service, or 0 if it was never served, and the time.
     served: u64,
@@ -75,7 +75,7 @@ pub(super) struct Row {
     level: Option<Bucket>,
 }
 
-impl Row {
+impl EdgeShare {
     /// The units that `line` returns to the central bucket. Call this before [`Self::hear`]. Only
     /// the first acknowledgement of a share returns units, and at most as many as the capacity it
     /// frees. That capacity counted as the edge's until now, so the units cannot be anywhere else.
@@ -116,14 +116,14 @@ impl Row {
         self.pressed = line.pressed;
         self.needs_share = line.needs_share;
         self.cost = cost;
-        self.clump = line.clump;
+        self.batch = line.batch;
         if line.void {
             if self.held.rev <= line.rev {
                 (self.held.share, self.beyond) = (Share::NONE, 0);
             }
             self.told = self.told.filter(|(told, _)| told.rev > line.rev);
             if self.over && !self.holds() {
-                // As in [`Row::end`], a share sent under an ended contact is never acknowledged.
+                // As in [`Self::end`], a share sent under an ended contact is never acknowledged.
                 (self.over, self.told) = (false, None);
             }
         } else if let Some((told, _)) = self.told
@@ -193,9 +193,9 @@ impl Row {
     pub(super) fn adopt(&mut self, now: Mono, contact: ContactNo, share: Share) {
         self.contact = contact;
         self.beyond = 0;
-        self.held = Told {
+        self.held = SentShare {
             share,
-            ..Told::default()
+            ..SentShare::default()
         };
         self.cost = self.cost.max(1);
         if self.heard_at == Mono(0) {
@@ -257,7 +257,7 @@ impl Row {
 
     /// True if this share of a rate is far more than the edge needs.
     pub(super) fn has_ample(&self, now: Mono, share: Share) -> bool {
-        let (want, batch) = (self.want(now), self.clump.max(self.cost));
+        let (want, batch) = (self.want(now), self.batch.max(self.cost));
         !self.pressed
             && !self.needs_share
             && share.refill.units_per_hour() / AMPLE_TIMES >= want
@@ -277,7 +277,7 @@ impl Row {
         self.over || (self.is_quiet(now) && self.holds())
     }
 
-    /// Whether it can be forgotten.
+    /// True if the row can be forgotten.
     pub(super) fn is_idle(&self, now: Mono) -> bool {
         self.is_quiet(now) && !self.holds()
     }
@@ -335,13 +335,13 @@ impl Row {
     }
 
     /// Records that a new share is sent under a live contact.
-    pub(super) fn tell(&mut self, now: Mono, contact: ContactNo, told: Told) {
+    pub(super) fn tell(&mut self, now: Mono, contact: ContactNo, told: SentShare) {
         self.contact = contact;
         self.told = Some((told, now));
     }
 
     /// Returns the share to send again, if a repeat is due.
-    pub(super) fn repeat(&mut self, now: Mono) -> Option<Told> {
+    pub(super) fn repeat(&mut self, now: Mono) -> Option<SentShare> {
         let Some((told, at)) = self.told.as_mut() else {
             // The report that the extra permits were returned may have been lost.
             let is_time = self.beyond > 0 && now.since_ms(self.beyond_at) >= REPEAT_MS;
@@ -365,7 +365,7 @@ impl Row {
         self.over
     }
 
-    /// Frees what an ended contact left.
+    /// Frees the share of a contact that has provably ended.
     pub(super) fn release(&mut self) {
         if std::mem::take(&mut self.over) {
             (self.held.share, self.beyond) = (Share::NONE, 0);
@@ -387,11 +387,11 @@ mod tests {
             refill: Rate::ZERO,
             cap: 1,
         };
-        let mut row = Row::default();
+        let mut row = EdgeShare::default();
         row.adopt(Mono(0), ContactNo(1), one);
-        let shrunk = Told {
+        let shrunk = SentShare {
             rev: Rev(1),
-            ..Told::default()
+            ..SentShare::default()
         };
         row.tell(Mono(1), ContactNo(1), shrunk);
         assert!(row.end(), "its permit is still counted");
@@ -402,7 +402,7 @@ mod tests {
             void: true,
             demand: 1,
             cost: 1,
-            clump: 1,
+            batch: 1,
             urgent: true,
             pressed: false,
             needs_share: false,

@@ -11,7 +11,7 @@ use crate::model::share::{DIVIDE_MS, Share};
 use std::cmp::Reverse;
 
 /// The demand, in units per hour, that amounts to one unit per measurement. Rarer checks arrive in
-/// clumps far above their mean, so they get this weight when the surplus and the caps are split.
+/// batches far above their mean, so they get this weight when the surplus and the caps are split.
 const RARE: u64 = 3_600_000 / DIVIDE_MS;
 
 /// Every edge with demand counts as wanting at least a hundredth of the rate, so that it has
@@ -22,13 +22,13 @@ const ALL_LEAST_PART: u64 = 10;
 
 /// An edge that has demand for an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Asker {
+pub(super) struct DemandingEdge {
     /// Units per hour for a rate, or units for permits.
     pub(super) want: u64,
     /// The largest single check.
     pub(super) cost: Units,
     /// The units that its checks want at once. This is at least `cost`.
-    pub(super) clump: Units,
+    pub(super) batch: Units,
     /// Its position in the order of service. The lowest was served least recently.
     pub(super) served: u64,
     /// True if its checks have been refused for several seconds.
@@ -55,14 +55,14 @@ pub(super) fn sum(numbers: impl Iterator<Item = u64>) -> u64 {
 
 /// True if a burst is too small to divide between these edges, so that all must ask the issuer. If
 /// it `was` too small before, it must be twice as large to be divided again.
-pub(super) fn is_too_small(burst: Units, askers: &[Asker], was: bool) -> bool {
+pub(super) fn is_too_small(burst: Units, askers: &[DemandingEdge], was: bool) -> bool {
     let costs = sum(askers.iter().map(|asker| asker.cost));
     let least = costs.saturating_mul(if was { 4 } else { 2 });
     burst < least
 }
 
 /// Splits the divided part of a rate into one share per asker.
-pub(super) fn of_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
+pub(super) fn of_rate(divided: Share, askers: &[DemandingEdge]) -> Vec<Share> {
     let budget = divided.refill.units_per_hour();
     let least = least_want(budget, askers);
     let wants: Vec<u64> = askers.iter().map(|asker| asker.want.max(least)).collect();
@@ -70,7 +70,7 @@ pub(super) fn of_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
     let costs = sum(askers.iter().map(|asker| asker.cost));
     let rest = divided.cap.saturating_sub(costs);
     let refilled = sum(refills.iter().map(|refill| RARE.max(*refill)));
-    let part = |(asker, refill): (&Asker, &u64)| {
+    let part = |(asker, refill): (&DemandingEdge, &u64)| {
         let of_rest = scaled(rest, RARE.max(*refill), refilled);
         share(*refill, asker.cost.saturating_add(of_rest))
     };
@@ -81,7 +81,7 @@ pub(super) fn of_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
 /// refusing, and small caps overflow often (`docs/internals/rates.md`). The units left by rounding
 /// therefore go to the smallest caps, and beyond the minimum an edge gets only the [`usable`] part
 /// of what it wants.
-pub(super) fn of_saturated_rate(divided: Share, askers: &[Asker]) -> Vec<Share> {
+pub(super) fn of_saturated_rate(divided: Share, askers: &[DemandingEdge]) -> Vec<Share> {
     let mut parts = of_rate(divided, askers);
     let left = divided
         .cap
@@ -93,10 +93,10 @@ pub(super) fn of_saturated_rate(divided: Share, askers: &[Asker]) -> Vec<Share> 
     }
     let budget = divided.refill.units_per_hour();
     let least = least_want(budget, askers);
-    let want = |(asker, part): (&Asker, &Share)| {
+    let want = |(asker, part): (&DemandingEdge, &Share)| {
         let beyond = asker.want.saturating_sub(least);
         // An edge gets at least a third, so that large batches do not starve it.
-        least.saturating_add(usable(beyond, part.cap, asker.clump.min(part.cap)))
+        least.saturating_add(usable(beyond, part.cap, asker.batch.min(part.cap)))
     };
     let wants: Vec<u64> = askers.iter().zip(&parts).map(want).collect();
     let refills = with_surplus(budget, &wants, 1);
@@ -107,15 +107,15 @@ pub(super) fn of_saturated_rate(divided: Share, askers: &[Asker]) -> Vec<Share> 
 }
 
 /// The part of a demand that can be granted with little overflow. If the cap has room for `n`
-/// clumps, that is `n / (n + 2)`, or `n / 3` if `n` is below one. The formula was measured for
-/// clumps at random times.
-pub(super) fn usable(want: u64, cap: Units, clump: Units) -> u64 {
-    let whole = cap.max(clump).saturating_add(clump.saturating_mul(2));
+/// batches, that is `n / (n + 2)`, or `n / 3` if `n` is below one. The formula was measured for
+/// batches at random times.
+pub(super) fn usable(want: u64, cap: Units, batch: Units) -> u64 {
+    let whole = cap.max(batch).saturating_add(batch.saturating_mul(2));
     scaled(want, cap, whole)
 }
 
 /// See [`LEAST_PART`].
-fn least_want(budget: u64, askers: &[Asker]) -> u64 {
+fn least_want(budget: u64, askers: &[DemandingEdge]) -> u64 {
     let count = u64::try_from(askers.len()).unwrap_or(u64::MAX);
     budget.div_ceil(LEAST_PART.max(count.saturating_mul(ALL_LEAST_PART)))
 }
@@ -131,7 +131,7 @@ fn share(per_hour: u64, cap: Units) -> Share {
 
 /// Splits permits into one share per asker. If there are fewer permits than edges, the edges served
 /// least recently get one each.
-pub(super) fn of_permits(permits: Units, askers: &[Asker]) -> Vec<Share> {
+pub(super) fn of_permits(permits: Units, askers: &[DemandingEdge]) -> Vec<Share> {
     let count = u64::try_from(askers.len()).unwrap_or(u64::MAX);
     let caps = if permits < count {
         let mut order: Vec<usize> = (0..askers.len()).collect();
@@ -192,11 +192,11 @@ mod tests {
     use crate::shares::divider::mode::Mode;
     use expect_test::{Expect, expect};
 
-    fn askers(wants: &[u64]) -> Vec<Asker> {
-        let asker = |(place, want): (usize, &u64)| Asker {
+    fn askers(wants: &[u64]) -> Vec<DemandingEdge> {
+        let asker = |(place, want): (usize, &u64)| DemandingEdge {
             want: *want,
             cost: 1,
-            clump: 1,
+            batch: 1,
             served: place as u64,
             pressed: false,
             needs_share: false,
@@ -256,9 +256,9 @@ mod tests {
             refill: Rate::per_hour(1_000_000).unwrap(),
             cap: 60,
         };
-        let refill = |clump| {
+        let refill = |batch| {
             let mut askers = askers(&[5_000_000, 600_000]);
-            askers[1].clump = clump;
+            askers[1].batch = batch;
             of_saturated_rate(whole, &askers)[1].refill.units_per_hour()
         };
         let refills = [1, 15, 30, u64::MAX].map(refill);

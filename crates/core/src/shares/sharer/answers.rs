@@ -1,15 +1,15 @@
 //! Handles messages from issuers: puts new shares into cells and completes waiting checks.
 
 use super::asks::{AskEnd, Refused};
-use super::row::Row;
+use super::row::SharedAccount;
 use super::slot::SlotState;
-use super::{Cell, Output, Sharer};
+use super::{Sharer, SharerCell, SharerOutput};
 use crate::base::ids::{AskNo, Boot, ContactNo, NodeId, Rev, Slot};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::protocol::message::{Rejoined, Route, ShareLines, Shares, SharesOutcome};
 
-impl<C: Cell> Sharer<C> {
+impl<C: SharerCell> Sharer<C> {
     /// Handles a message from an issuer. `from` is the node at the other end of the connection.
     pub fn handle_shares(&mut self, now: Mono, from: (NodeId, Boot), shares: &Shares) {
         if shares.boot != self.boot {
@@ -17,7 +17,7 @@ impl<C: Cell> Sharer<C> {
         }
         for part in &shares.slots {
             match &part.outcome {
-                SharesOutcome::Fenced => self.outputs.push_back(Output::Fenced),
+                SharesOutcome::Fenced => self.outputs.push_back(SharerOutput::Fenced),
                 SharesOutcome::WrongEpoch(route) => self.handle_route(now, *route),
                 SharesOutcome::Lines(lines) => {
                     // A node that answers for an epoch owns it, so this may be the first news of a
@@ -67,23 +67,23 @@ impl<C: Cell> Sharer<C> {
                         for ask in row.ask_queue.take_behind() {
                             self.asks.end(ask);
                             let end = AskEnd::LookAgain;
-                            self.outputs.push_back(Output::Asked { ask, end });
+                            self.outputs.push_back(SharerOutput::Asked { ask, end });
                         }
                     }
                 }
                 // Acknowledge repeats too, because they mean that the last acknowledgement was
                 // lost.
-                self.unsaid.insert(line.account.clone());
+                self.unsent.insert(line.account.clone());
             }
             for account in unknown {
-                self.say_void(account);
+                self.send_void(account);
             }
         }
         for answer in &lines.answers {
             let rows = self.slots.get(&slot).map(|state| &state.rows);
             let rev = |account: &AccountId| {
                 let row = rows.and_then(|rows| rows.get(account));
-                row.map_or(Rev(0), Row::rev)
+                row.map_or(Rev(0), SharedAccount::rev)
             };
             if let Some((account, end)) = self.asks.answer(now, answer, rev) {
                 let state = self.slots.get_mut(&slot);
@@ -114,7 +114,7 @@ impl<C: Cell> Sharer<C> {
             if !row.holds(now) {
                 // The share has expired permanently, and the issuer must be told.
                 row.shown = true;
-                self.unsaid.insert(account.clone());
+                self.unsent.insert(account.clone());
             } else if !lives {
                 row.shown = true;
             } else if let Some(deadline) = deadline {
@@ -132,7 +132,7 @@ impl<C: Cell> Sharer<C> {
 
     /// Completes a waiting check, and asks for the next one in the account's queue.
     fn end_ask(&mut self, now: Mono, ask: AskNo, account: &AccountId, end: AskEnd) {
-        self.outputs.push_back(Output::Asked { ask, end });
+        self.outputs.push_back(SharerOutput::Asked { ask, end });
         let state = self.slots.get_mut(&account.slot());
         let Some(row) = state.and_then(|state| state.rows.get_mut(account)) else {
             return;
@@ -142,7 +142,7 @@ impl<C: Cell> Sharer<C> {
             row.refusals.note(now);
             for ask in row.ask_queue.take_refused(now, ask, refused) {
                 self.asks.end(ask);
-                self.outputs.push_back(Output::Asked { ask, end });
+                self.outputs.push_back(SharerOutput::Asked { ask, end });
             }
         }
         self.ask_next(now, account);
@@ -166,7 +166,7 @@ impl<C: Cell> Sharer<C> {
             // If the edge has a share, or earlier checks were short of units, the cause is a
             // shortage and not a slow connection.
             let has_little =
-                |row: &Row<C>| row.holds(now) || row.ask_queue.was_crowded_out(now, ask);
+                |row: &SharedAccount<C>| row.holds(now) || row.ask_queue.was_crowded_out(now, ask);
             if let Some(row) = row.filter(|row| !has_little(row)) {
                 row.note_unserved(now);
             }

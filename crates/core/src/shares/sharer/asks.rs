@@ -1,4 +1,4 @@
-//! [`Asks`] tracks the checks that found their cell empty and wait for the issuer.
+//! [`WaitingChecks`] tracks the checks that found their cell empty and wait for the issuer.
 //!
 //! For a rate, each check asks the issuer's central bucket. An answer is used once, and only within
 //! [`ASK_TTL_MS`] of when the check began to wait.
@@ -61,7 +61,7 @@ pub enum AskEnd {
     Unanswered,
 }
 
-struct Waiting {
+struct WaitingCheck {
     account: AccountId,
     cost: Units,
     since: Mono,
@@ -71,13 +71,13 @@ struct Waiting {
 
 /// All waiting checks of an edge, oldest first.
 #[derive(Default)]
-pub(super) struct Asks {
+pub(super) struct WaitingChecks {
     last: AskNo,
     /// The lowest number has waited longest.
-    waiting: BTreeMap<AskNo, Waiting>,
+    waiting: BTreeMap<AskNo, WaitingCheck>,
 }
 
-impl Asks {
+impl WaitingChecks {
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -91,7 +91,7 @@ impl Asks {
     /// Registers a waiting check. `rev` is the revision of its cell's share.
     pub(super) fn draw(&mut self, now: Mono, account: &AccountId, cost: Units, rev: Rev) -> AskNo {
         self.last = self.last.next();
-        let waiting = Waiting {
+        let waiting = WaitingCheck {
             account: account.clone(),
             cost,
             since: now,
@@ -160,7 +160,7 @@ impl Asks {
 
     /// Ends every check that waits for the issuer of a slot.
     pub(super) fn end_slot(&mut self, slot: Slot) -> Vec<(AskNo, AccountId)> {
-        let of_slot = |waiting: &Waiting| waiting.account.slot() == slot;
+        let of_slot = |waiting: &WaitingCheck| waiting.account.slot() == slot;
         let waiting = self.waiting.iter().filter(|(_, waiting)| of_slot(waiting));
         let ended = waiting.map(|(number, waiting)| (*number, waiting.account.clone()));
         let ended = ended.collect();

@@ -1,23 +1,23 @@
-//! [`Burstiness`] estimates how many units the checks of an account want at once, for example in a
-//! batch or in one costly check. Such a group is called a clump.
+//! [`Burstiness`] estimates how many units the checks of an account want at once, whether from many
+//! simultaneous checks or from one costly check. Such a group is called a batch.
 //!
-//! If clumps of `n` units arrive at random times, the variance of the units per reading is `n`
+//! If batches of `n` units arrive at random times, the variance of the units per reading is `n`
 //! times their mean (the index of dispersion). The variance is estimated from how far a reading
 //! lies above or below *both* of its neighbors, so that rising or falling demand is not mistaken
-//! for clumps.
+//! for batches.
 
 use crate::base::ids::Units;
 use crate::model::share::DIVIDE_MS;
 
 /// Each non-empty reading reduces the weight of earlier ones by one part in this many.
 const FADING_PART: i128 = 32;
-/// Each non-empty reading that follows another reduces the isolated clump size by one part in this
+/// Each non-empty reading that follows another reduces the isolated batch size by one part in this
 /// many.
 const ALONE_FADING_PART: u64 = 8;
 /// The fixed-point scale of the sums. Without it, the decay would round small sums away.
 const PARTS: i128 = 1024;
 
-/// An estimate of the clump size of one account, from periodic readings of its demand.
+/// An estimate of the batch size of one account, from periodic readings of its demand.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Burstiness {
     /// The units in the last two readings.
@@ -52,14 +52,14 @@ impl Burstiness {
         self.units = add(self.units, last.into());
     }
 
-    /// The clump size estimated from the variance, at least 1. It is right on average, and
+    /// The batch size estimated from the variance, at least 1. It is right on average, and
     /// typically off by about a third.
     pub(super) fn size(&self) -> Units {
         let size = self.variance.checked_div(self.units).unwrap_or(0);
         Units::try_from(size).unwrap_or(0).max(1)
     }
 
-    /// The size of clumps seen between two empty readings, at least 1. It is too low when clumps
+    /// The size of batches seen between two empty readings, at least 1. It is too low when batches
     /// are frequent, and rarely too high.
     pub(super) fn seen_alone(&self) -> Units {
         self.alone.max(1)

@@ -1,4 +1,4 @@
-//! [`Contact`] tracks how long an edge may rely on the shares that one node granted.
+//! [`NodeContact`] tracks how long an edge may rely on the shares that one node granted.
 //!
 //! A contact lasts [`CONTACT_TTL_MS`] from the *sending* of the last keepalive that got a confirmed
 //! answer. An answer from a node with a newer slot table than the edge's does not extend it,
@@ -28,14 +28,14 @@ pub(super) enum Heard {
 
 /// An edge's contact with one boot of one node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Contact {
+pub(super) struct NodeContact {
     pub(super) boot: Boot,
     pub(super) number: ContactNo,
     until: Mono,
     drift: DriftCheck,
 }
 
-impl Contact {
+impl NodeContact {
     pub(super) fn new(boot: Boot) -> Self {
         Self {
             boot,
@@ -91,7 +91,7 @@ mod tests {
 
     /// A keepalive sent, received and answered at these times of the two clocks; the node's shows
     /// 50,000 more.
-    fn hear(contact: &mut Contact, sent: u64, received: u64, answered: u64) -> Heard {
+    fn hear(contact: &mut NodeContact, sent: u64, received: u64, answered: u64) -> Heard {
         let standing = Standing {
             boot: Boot(7),
             sent_mark: sent,
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn delays_are_no_reason_to_doubt_a_clock() {
-        let mut contact = Contact::new(Boot(1));
+        let mut contact = NodeContact::new(Boot(1));
         assert_eq!(
             hear(&mut contact, 1000, 3900, 4000),
             Heard::Lives(Mono(6000))
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_stood_still_is_found_by_the_other() {
-        let mut contact = Contact::new(Boot(1));
+        let mut contact = NodeContact::new(Boot(1));
         hear(&mut contact, 1000, 1001, 1002);
         // The node was paused for two seconds: what it proved before may be older than it says.
         assert_eq!(

@@ -13,15 +13,15 @@ const MS_PER_HOUR: u64 = 3_600_000;
 /// therefore averaged over a longer time.
 const FADING_PART: u64 = 8;
 /// A change is not noise if one side has more than twice the units of the other, plus this many
-/// clumps.
-const CHANCE_CLUMPS: u64 = 12;
+/// batches.
+const NOISE_BATCHES: u64 = 12;
 /// The allowance for underestimating rare checks, in units per hour (one per second).
-const DOUBT: u64 = 3600;
+const RARE_ALLOWANCE: u64 = 3600;
 /// How long a sudden change counts as ongoing. Its first reading includes time from before it.
 const LEAP_MS: u64 = 1000;
-/// Checks count as stopped after a silence in which this many clumps were expected, or after
+/// Checks count as stopped after a silence in which this many batches were expected, or after
 /// `STOP_MS`.
-const STOP_CLUMPS: u64 = 24;
+const STOP_BATCHES: u64 = 24;
 const STOP_MS: u64 = 12_000;
 
 /// A number of units over a period of time.
@@ -82,7 +82,7 @@ pub(super) struct DemandEstimator {
     last: (Mono, u64),
     /// The readings since demand appeared to double, and the demand before them.
     rise: Option<(Stretch, u64)>,
-    /// Estimates the clump size, which is the unit for judging noise.
+    /// Estimates the batch size, which is the unit for judging noise.
     burstiness: Burstiness,
     /// When the demand last changed by more than noise explains.
     leapt_at: Option<Mono>,
@@ -107,7 +107,7 @@ impl DemandEstimator {
     }
 
     /// The number of units that arrive together.
-    pub(super) fn clump(&self) -> Units {
+    pub(super) fn batch(&self) -> Units {
         self.burstiness.size()
     }
 
@@ -125,9 +125,9 @@ impl DemandEstimator {
             return false;
         }
         self.burstiness.note(came, ms);
-        // An overestimated clump size would hide a sudden change.
-        let clump = self.burstiness.seen_alone().max(cost);
-        if came == 0 && self.has_stopped(now, clump) {
+        // An overestimated batch size would hide a sudden change.
+        let batch = self.burstiness.seen_alone().max(cost);
+        if came == 0 && self.has_stopped(now, batch) {
             let leapt_at = (self.demand() > 0).then_some(now).or(self.leapt_at);
             *self = Self {
                 leapt_at,
@@ -141,8 +141,8 @@ impl DemandEstimator {
         let reading = Stretch::default().plus(came, ms);
         let (rise, before) = self.rise.take().unwrap_or((Stretch::default(), demand));
         let rise = rise.plus(came, ms);
-        let expected = Stretch::at(before.saturating_add(DOUBT), rise.ms);
-        let chance = clump.saturating_mul(CHANCE_CLUMPS);
+        let expected = Stretch::at(before.saturating_add(RARE_ALLOWANCE), rise.ms);
+        let chance = batch.saturating_mul(NOISE_BATCHES);
         let rose = demand == 0 || rise.exceeds(expected, chance);
         let fell = Stretch::at(demand, ms).exceeds(reading, chance);
         if rose || fell {
@@ -173,12 +173,12 @@ impl DemandEstimator {
         self.measured_at = self.measured_at.max(at);
     }
 
-    fn has_stopped(&self, now: Mono, clump: Units) -> bool {
+    fn has_stopped(&self, now: Mono, batch: Units) -> bool {
         let (at, demand) = self.last;
         let silent_ms = now.since_ms(at);
         demand == 0
             || silent_ms >= STOP_MS
-            || Stretch::at(demand, silent_ms).units >= scaled(clump.saturating_mul(STOP_CLUMPS))
+            || Stretch::at(demand, silent_ms).units >= scaled(batch.saturating_mul(STOP_BATCHES))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Builds the messages to issuers: shares held from earlier epochs, the demand for each account,
 //! and asks for single checks.
 
-use super::{Cell, Sharer};
+use super::{Sharer, SharerCell};
 use crate::base::ids::{AskNo, Rev};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
@@ -9,7 +9,7 @@ use crate::model::share::DIVIDE_MS;
 use crate::planted::planted;
 use crate::protocol::message::{Ask, DemandLine};
 
-impl<C: Cell> Sharer<C> {
+impl<C: SharerCell> Sharer<C> {
     /// Declares the shares held from earlier epochs to the new issuers of their slots.
     pub(super) fn rejoin(&mut self, now: Mono) {
         if self.rejoin_at.is_none_or(|at| at > now) {
@@ -45,8 +45,8 @@ impl<C: Cell> Sharer<C> {
     }
 
     /// Reports the state of the accounts that have changed to their issuers.
-    pub(super) fn say(&mut self, now: Mono) {
-        for account in std::mem::take(&mut self.unsaid) {
+    pub(super) fn send_demands(&mut self, now: Mono) {
+        for account in std::mem::take(&mut self.unsent) {
             let Some(state) = self.slots.get_mut(&account.slot()) else {
                 continue;
             };
@@ -55,7 +55,7 @@ impl<C: Cell> Sharer<C> {
             };
             if self.rerouting.is_ending(state.route) {
                 // A share sent in response would arrive after the slot has moved.
-                self.unsaid.insert(account);
+                self.unsent.insert(account);
             } else if let Some(row) = state.rows.get_mut(&account) {
                 let overrun = row.end_if_over(now);
                 self.counts.overrun = self.counts.overrun.saturating_add(overrun);
@@ -66,7 +66,7 @@ impl<C: Cell> Sharer<C> {
     }
 
     /// Tells the issuer that nothing is held of an account that is not open here.
-    pub(super) fn say_void(&mut self, account: &AccountId) {
+    pub(super) fn send_void(&mut self, account: &AccountId) {
         let slot = account.slot();
         let Some(state) = self.slots.get_mut(&slot) else {
             return;
@@ -79,7 +79,7 @@ impl<C: Cell> Sharer<C> {
             void: true,
             demand: 0,
             cost: 1,
-            clump: 1,
+            batch: 1,
             urgent: false,
             pressed: false,
             needs_share: false,

@@ -4,7 +4,7 @@
 //! the issuer acknowledges it. The edge accepts no share afterwards, so the issuer can also take back
 //! one that is still on its way. A farewell that never arrives costs only its units.
 
-use super::{Cell, Sharer};
+use super::{Sharer, SharerCell};
 use crate::base::ids::Epoch;
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
@@ -35,7 +35,7 @@ impl Farewells {
     }
 }
 
-impl<C: Cell> Sharer<C> {
+impl<C: SharerCell> Sharer<C> {
     /// Gives all shares back, for a graceful shutdown. The driver must have stopped its checks.
     /// Permits that are still in use stay with this edge until its contact expires.
     pub fn leave(&mut self, now: Mono) {
@@ -69,7 +69,7 @@ impl<C: Cell> Sharer<C> {
     }
 
     /// Sends the farewells that are due.
-    pub(super) fn say_farewell(&mut self, now: Mono) {
+    pub(super) fn send_farewells(&mut self, now: Mono) {
         let Some(farewells) = self.farewells.as_mut().filter(|it| it.due_at <= now) else {
             return;
         };

@@ -40,11 +40,11 @@ use crate::model::share::Share;
 use crate::planted::planted;
 use crate::protocol::message::{Demand, Route, Standing};
 use crate::shares::drift::Stood;
-use asks::Asks;
-use contact::{Contact, Heard};
-use outbox::Outbox;
+use asks::WaitingChecks;
+use contact::{Heard, NodeContact};
+use outbox::SharerOutbox;
 use rerouting::Rerouting;
-use row::Row;
+use row::SharedAccount;
 use slot::SlotState;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -59,7 +59,7 @@ pub trait Deadline: Clone {
 }
 
 /// The operations that the sharer needs from a cell. Checks may use the cell concurrently.
-pub trait Cell {
+pub trait SharerCell {
     /// The type of deadline that the cell's share is bound to.
     type Deadline: Deadline;
     /// Replaces the cell's share. The cell keeps its units up to the new cap and gains `brings`
@@ -77,7 +77,7 @@ pub trait Cell {
 
 /// An action that the driver must carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Output {
+pub enum SharerOutput {
     /// Send a message to a node.
     Demand {
         /// The node that owns the slots.
@@ -100,7 +100,7 @@ pub enum Output {
 /// What happens to a check that found too few units in its cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Want {
-    /// The check waits for [`Output::Asked`] with this number, for at most
+    /// The check waits for [`SharerOutput::Asked`] with this number, for at most
     /// [`crate::model::share::ASK_TTL_MS`].
     Waits(AskNo),
     /// The limit has too few units.
@@ -111,7 +111,7 @@ pub enum Want {
 
 /// Counts for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct SharerStats {
     /// Shares received.
     pub shares: u64,
     /// Asks sent to issuers.
@@ -125,30 +125,30 @@ pub struct Counts {
 
 /// The state machine that holds one edge's shares of rates and permits. `C` is the driver's cell
 /// type.
-pub struct Sharer<C: Cell> {
+pub struct Sharer<C: SharerCell> {
     boot: Boot,
-    contacts: BTreeMap<NodeId, Contact>,
+    contacts: BTreeMap<NodeId, NodeContact>,
     /// The log index up to which the slot table is complete.
     routes_index: u64,
     rerouting: Rerouting,
     slots: BTreeMap<Slot, SlotState<C>>,
     /// Accounts with a change to report to their issuer.
-    unsaid: BTreeSet<AccountId>,
+    unsent: BTreeSet<AccountId>,
     /// The number of the last tick, at which changes that are not urgent were reported.
     tick: u64,
     /// See [`Sharer::is_still`].
     is_still: bool,
     /// The earliest time at which a rejoin may be due.
     rejoin_at: Option<Mono>,
-    asks: Asks,
+    asks: WaitingChecks,
     /// This is set once the edge shuts down.
     farewells: Option<farewell::Farewells>,
-    outbox: Outbox,
-    outputs: VecDeque<Output>,
-    counts: Counts,
+    outbox: SharerOutbox,
+    outputs: VecDeque<SharerOutput>,
+    counts: SharerStats,
 }
 
-impl<C: Cell> Sharer<C> {
+impl<C: SharerCell> Sharer<C> {
     /// The sharer of one boot of an edge, with no accounts and no routes.
     #[must_use]
     pub fn new(boot: Boot) -> Self {
@@ -158,21 +158,21 @@ impl<C: Cell> Sharer<C> {
             routes_index: 0,
             rerouting: Rerouting::default(),
             slots: BTreeMap::new(),
-            unsaid: BTreeSet::new(),
+            unsent: BTreeSet::new(),
             tick: 0,
             is_still: true,
             rejoin_at: None,
-            asks: Asks::default(),
+            asks: WaitingChecks::default(),
             farewells: None,
-            outbox: Outbox::default(),
+            outbox: SharerOutbox::default(),
             outputs: VecDeque::new(),
-            counts: Counts::default(),
+            counts: SharerStats::default(),
         }
     }
 
     /// Counts since the start.
     #[must_use]
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> SharerStats {
         self.counts
     }
 
@@ -212,7 +212,7 @@ impl<C: Cell> Sharer<C> {
         state
             .rows
             .entry(account.clone())
-            .or_insert_with(|| Row::new(now, cell, rev));
+            .or_insert_with(|| SharedAccount::new(now, cell, rev));
     }
 
     /// Closes the accounts for which `unused` returns true, and returns how many there were.
@@ -236,9 +236,9 @@ impl<C: Cell> Sharer<C> {
         }
         let count = dropped.len();
         for (account, held) in dropped {
-            self.unsaid.remove(&account);
+            self.unsent.remove(&account);
             if held {
-                self.say_void(&account);
+                self.send_void(&account);
             }
         }
         count
@@ -250,7 +250,7 @@ impl<C: Cell> Sharer<C> {
         let state = self.slots.get_mut(&account.slot());
         let row = state.and_then(|state| state.rows.get_mut(account));
         if row.is_some_and(|row| row.note_lack(now, cost, false)) {
-            self.unsaid.insert(account.clone());
+            self.unsent.insert(account.clone());
         }
     }
 
@@ -262,7 +262,7 @@ impl<C: Cell> Sharer<C> {
             return Want::Unknown;
         };
         if row.note_lack(now, cost, true) {
-            self.unsaid.insert(account.clone());
+            self.unsent.insert(account.clone());
         }
         if !has_owner {
             return Want::Unknown;
@@ -290,12 +290,12 @@ impl<C: Cell> Sharer<C> {
         let contact = self
             .contacts
             .entry(node)
-            .or_insert_with(|| Contact::new(boot));
+            .or_insert_with(|| NodeContact::new(boot));
         if boot < contact.boot {
             return;
         }
         if boot > contact.boot {
-            *contact = Contact::new(boot);
+            *contact = NodeContact::new(boot);
         }
         let heard = contact.hear(now, standing, self.routes_index);
         let number = contact.number;
@@ -339,7 +339,7 @@ impl<C: Cell> Sharer<C> {
                     }
                     _ => AskEnd::Unanswered,
                 };
-                self.outputs.push_back(Output::Asked { ask, end });
+                self.outputs.push_back(SharerOutput::Asked { ask, end });
             }
             state.handle_route(now, route);
         }
@@ -350,16 +350,16 @@ impl<C: Cell> Sharer<C> {
 
     /// Returns the next action. Call this after every input, and every 10 to 50 ms while checks are
     /// waiting.
-    pub fn poll(&mut self, now: Mono) -> Option<Output> {
+    pub fn poll(&mut self, now: Mono) -> Option<SharerOutput> {
         if self.outputs.is_empty() {
             self.expire_asks(now);
             self.apply_routes(now);
             self.rejoin(now);
-            self.say(now);
-            self.say_farewell(now);
+            self.send_demands(now);
+            self.send_farewells(now);
             let demands = self.outbox.take(self.boot);
             self.outputs
-                .extend(demands.map(|(to, demand)| Output::Demand { to, demand }));
+                .extend(demands.map(|(to, demand)| SharerOutput::Demand { to, demand }));
         }
         self.outputs.pop_front()
     }
@@ -374,7 +374,8 @@ impl<C: Cell> Sharer<C> {
     pub fn handle_new_boot(&mut self, now: Mono, boot: Boot) {
         self.boot = boot;
         // This was about the previous boot, and would make the driver abandon the new one.
-        self.outputs.retain(|output| *output != Output::Fenced);
+        self.outputs
+            .retain(|output| *output != SharerOutput::Fenced);
         self.contacts.clear();
         self.void_all();
         for state in self.slots.values_mut() {
@@ -382,7 +383,7 @@ impl<C: Cell> Sharer<C> {
         }
         for ask in self.asks.end_all() {
             let end = AskEnd::Unanswered;
-            self.outputs.push_back(Output::Asked { ask, end });
+            self.outputs.push_back(SharerOutput::Asked { ask, end });
         }
         self.rejoin_at = Some(now);
     }

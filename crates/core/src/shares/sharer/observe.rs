@@ -4,13 +4,13 @@
 //! may replace most of these calls with [`Sharer::observe_active`], or skip them. An expired share
 //! admits nothing even before it is dropped, because its deadline is in the cell.
 
-use super::{Cell, Sharer};
+use super::{Sharer, SharerCell};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::model::share::BEAT_MS;
 use std::collections::BTreeSet;
 
-impl<C: Cell> Sharer<C> {
+impl<C: SharerCell> Sharer<C> {
     /// Measures the demand of every cell and drops expired shares. It visits each open account once.
     pub fn observe(&mut self, now: Mono) {
         let is_tick = self.take_tick(now);
@@ -20,7 +20,7 @@ impl<C: Cell> Sharer<C> {
                 let overrun = row.end_if_over(now);
                 self.counts.overrun = self.counts.overrun.saturating_add(overrun);
                 if row.observe(now, is_tick) {
-                    self.unsaid.insert(account.clone());
+                    self.unsent.insert(account.clone());
                 }
                 self.is_still = self.is_still && row.is_still();
             }
@@ -47,7 +47,7 @@ impl<C: Cell> Sharer<C> {
             let overrun = row.end_if_over(now);
             self.counts.overrun = self.counts.overrun.saturating_add(overrun);
             if row.observe(now, is_tick) {
-                self.unsaid.insert(account.clone());
+                self.unsent.insert(account.clone());
             }
             visit(account, &row.cell);
             !row.is_still()
@@ -74,7 +74,7 @@ impl<C: Cell> Sharer<C> {
         rows.for_each(|row| row.skip_until(at));
     }
 
-    /// True once in each beat. Changes that are not urgent are reported only then.
+    /// True once in each tick. Changes that are not urgent are reported only then.
     fn take_tick(&mut self, now: Mono) -> bool {
         let tick = now.0 / BEAT_MS;
         std::mem::replace(&mut self.tick, tick) != tick

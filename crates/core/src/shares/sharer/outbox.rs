@@ -1,4 +1,4 @@
-//! [`Outbox`] batches the sharer's output into messages of at most [`SHARE_LINES_MAX`] lines.
+//! [`SharerOutbox`] batches the sharer's output into messages of at most [`SHARE_LINES_MAX`] lines.
 
 use crate::base::ids::{AskNo, Boot, Epoch, NodeId, Slot};
 use crate::model::account::AccountId;
@@ -7,19 +7,19 @@ use crate::protocol::message::{Ask, Demand, DemandLine, Rejoin, SlotDemand};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-struct Bundle {
+struct DemandBundle {
     slots: BTreeMap<Slot, SlotDemand>,
     lines: usize,
 }
 
 /// Lines that are waiting to be sent, grouped by node.
 #[derive(Default)]
-pub(super) struct Outbox {
-    open: BTreeMap<NodeId, Bundle>,
-    full: Vec<(NodeId, Bundle)>,
+pub(super) struct SharerOutbox {
+    open: BTreeMap<NodeId, DemandBundle>,
+    full: Vec<(NodeId, DemandBundle)>,
 }
 
-impl Outbox {
+impl SharerOutbox {
     pub(super) fn line(&mut self, to: NodeId, place: (Slot, Epoch), line: DemandLine) {
         self.part(to, place, 1).lines.push(line);
     }

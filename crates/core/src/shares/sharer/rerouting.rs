@@ -6,7 +6,7 @@
 //! moment, and nothing more is sent for the slot meanwhile. This is as safe as a slot table that
 //! arrives late, **provided that the table's index is delayed too** (invariant I4).
 
-use super::{Cell, Sharer};
+use super::{Sharer, SharerCell};
 use crate::base::ids::Slot;
 use crate::base::time::Mono;
 use crate::protocol::message::Route;
@@ -33,7 +33,7 @@ impl Rerouting {
     }
 }
 
-impl<C: Cell> Sharer<C> {
+impl<C: SharerCell> Sharer<C> {
     /// Handles a slot table, or the changes since the same node's previous one, complete up to log
     /// index `index`. Shares of slots with a new epoch stay valid, and are declared to the new
     /// issuers.

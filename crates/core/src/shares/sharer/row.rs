@@ -1,4 +1,4 @@
-//! [`Row`] holds one account on an edge: its cell, its current share, and the demand to report.
+//! [`SharedAccount`] holds one account on an edge: its cell, its current share, and the demand to report.
 //!
 //! The deadline in the cell binds the share to the contact that granted it, and the share ends
 //! permanently with that contact. When a share of permits shrinks, the permits in use stay in use
@@ -7,7 +7,7 @@
 use super::asks::{AskQueue, Refused};
 use super::demand_estimator::DemandEstimator;
 use super::refusals::Refusals;
-use super::{Cell, Deadline};
+use super::{Deadline, SharerCell};
 use crate::base::ids::{Rev, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
@@ -19,7 +19,7 @@ use crate::protocol::message::{DemandLine, ShareLine};
 /// Converts the units lacked in one [`DIVIDE_MS`] to units per hour.
 const PER_HOUR: u64 = 3_600_000 / DIVIDE_MS;
 /// An account in use is reported at least this often, or the issuer would consider it silent.
-const SPEAK_MS: u64 = 20_000;
+const REPORT_EVERY_MS: u64 = 20_000;
 /// How long a peak in concurrent permits counts as the demand.
 const WANTED_MS: u64 = 2000;
 /// How long the cost of a check that lacked units is remembered. During that time the edge's share
@@ -33,10 +33,10 @@ const URGENT_MS: u64 = 2 * DIVIDE_MS;
 /// do not trigger a repeat. If messages are lost for longer, the contact expires.
 const REPEATS: u64 = CONTACT_TTL_MS / BEAT_MS;
 /// A change in demand is reported if it exceeds a quarter of the share.
-const TOLD_PART: u64 = 4;
+const REPORTED_PART: u64 = 4;
 
 /// The state of one rate or permit account on an edge.
-pub(super) struct Row<C: Cell> {
+pub(super) struct SharedAccount<C: SharerCell> {
     pub(super) cell: C,
     /// The revision of the newest share received.
     rev: Rev,
@@ -73,7 +73,7 @@ pub(super) struct Row<C: Cell> {
     pub(super) ask_queue: AskQueue,
 }
 
-impl<C: Cell> Row<C> {
+impl<C: SharerCell> SharedAccount<C> {
     /// Creates a row without a share. Revisions up to `rev` belong to earlier rows and are ignored.
     pub(super) fn new(now: Mono, cell: C, rev: Rev) -> Self {
         let estimator = DemandEstimator::new(now, cell.wanted());
@@ -240,7 +240,7 @@ impl<C: Cell> Row<C> {
         // before it answered the rejoin may be lost, because it may not have been reachable yet.
         let is_time = match self.told_at {
             None => self.deadline.is_some() && self.shown,
-            Some(at) => (is_used || is_held) && now.since_ms(at) >= SPEAK_MS,
+            Some(at) => (is_used || is_held) && now.since_ms(at) >= REPORT_EVERY_MS,
         };
         let is_unknown = is_time || (self.told == 0 && self.demand() > 0);
         if self.cell.in_use().is_some() {
@@ -354,7 +354,7 @@ impl<C: Cell> Row<C> {
             void: self.deadline.is_none(),
             demand: self.told,
             cost: self.cost.0,
-            clump: self.estimator.clump(),
+            batch: self.estimator.batch(),
             urgent,
             pressed: self.told_pressed,
             needs_share: now < self.needs_share_until,
@@ -365,5 +365,5 @@ impl<C: Cell> Row<C> {
 
 /// True if `one` exceeds `other` by enough to report, relative to the share that the edge `has`.
 fn is_far_above(one: u64, other: u64, has: u64) -> bool {
-    one.saturating_sub(other).saturating_mul(TOLD_PART) > has
+    one.saturating_sub(other).saturating_mul(REPORTED_PART) > has
 }

@@ -4,8 +4,8 @@
 //! A new epoch stops the extensions. The existing shares stay valid until that deadline, or until
 //! the new issuer adopts them.
 
-use super::row::Row;
-use super::{Cell, Deadline};
+use super::row::SharedAccount;
+use super::{Deadline, SharerCell};
 use crate::base::ids::{ContactNo, NodeId, Rev};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 const REJOIN_REPEAT_MS: u64 = 500;
 
 /// The route, the share deadline and the open accounts of one slot on an edge.
-pub(super) struct SlotState<C: Cell> {
+pub(super) struct SlotState<C: SharerCell> {
     pub(super) route: Route,
     /// The contact and the deadline of the shares granted in this epoch.
     term: Option<(ContactNo, C::Deadline)>,
@@ -26,10 +26,10 @@ pub(super) struct SlotState<C: Cell> {
     pub(super) rejoin_at: Option<Mono>,
     /// The highest share revision of any dropped account. Late shares up to it are ignored.
     dropped: Rev,
-    pub(super) rows: BTreeMap<AccountId, Row<C>>,
+    pub(super) rows: BTreeMap<AccountId, SharedAccount<C>>,
 }
 
-impl<C: Cell> SlotState<C> {
+impl<C: SharerCell> SlotState<C> {
     pub(super) fn new(now: Mono, route: Route) -> Self {
         Self {
             route,
@@ -50,7 +50,7 @@ impl<C: Cell> SlotState<C> {
         self.route = route;
         self.rejoin_at = Some(now);
         self.dropped = Rev(0);
-        self.rows.values_mut().for_each(Row::rejoin);
+        self.rows.values_mut().for_each(SharedAccount::rejoin);
         planted!(keepalive_extends_a_lost_slot, {
             return;
         });

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use tollgate_core::base::ids::{Incarnation, Revision};
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{Allowance, LicenseStatus, Limit, OnUnavailable, PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::model::account::{AccountId, Environment, Name, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{
+    Allowance, LicenseStatus, Limit, OnUnavailable, PepperId, SecretMac,
+};
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::protocol::audit;
 use tollgate_core::protocol::command::{Command, Entry, Reply};
 

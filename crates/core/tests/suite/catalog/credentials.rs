@@ -4,12 +4,13 @@
 use super::book::{Book, account, audit_of, mac, name};
 use tollgate_core::base::ids::Slot;
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::catalog::{Catalog, Key, Refusal};
-use tollgate_core::ledger::admin::{AdminReply, Change};
+use tollgate_core::catalog::{CallerRefusal, Catalog};
 use tollgate_core::model::account::Environment;
+use tollgate_core::model::catalog::Key;
 use tollgate_core::model::credential::slot_of_key;
 use tollgate_core::model::identity::IdentityDigest;
 use tollgate_core::model::terms::KeyTerms;
+use tollgate_core::protocol::admin::{AdminReply, Change};
 use tollgate_core::protocol::command::UsageLine;
 use tollgate_core::protocol::credentials::{ImportedKey, KeyChange};
 
@@ -69,7 +70,7 @@ fn client(book: &mut Book, fields: &str) -> Option<Key> {
     key
 }
 
-fn refusal(book: &Book, key: &Key) -> Option<Refusal> {
+fn refusal(book: &Book, key: &Key) -> Option<CallerRefusal> {
     let catalog = book.ledger.catalog();
     catalog.principal(key.id.as_str(), book.ledger.time()).err()
 }
@@ -145,7 +146,7 @@ fn neither_a_repeated_file_nor_a_move_admits_a_client_that_was_shut_out() {
     let reply = set_suspended(&mut book, &key, true);
     assert!(matches!(reply, AdminReply::Unchanged { .. }), "{reply:?}");
     let moved = client(&mut book, "license = 'g'").unwrap();
-    assert_eq!(refusal(&book, &moved), Some(Refusal::Revoked));
+    assert_eq!(refusal(&book, &moved), Some(CallerRefusal::Revoked));
     set_suspended(&mut book, &moved, false);
     assert_eq!(refusal(&book, &moved), None);
 
@@ -154,14 +155,14 @@ fn neither_a_repeated_file_nor_a_move_admits_a_client_that_was_shut_out() {
     });
     for license in ["license = 'g'", "license = 'a'", "license = 'g'"] {
         let key = client(&mut book, license).unwrap();
-        assert_eq!(refusal(&book, &key), Some(Refusal::Revoked));
+        assert_eq!(refusal(&book, &key), Some(CallerRefusal::Revoked));
     }
     // Removing it and adding it again is a deliberate new start, under another key.
     assert_eq!(client(&mut book, "remove = true"), None);
     let new = client(&mut book, "license = 'g'").unwrap();
     assert_eq!(
         (refusal(&book, &new), refusal(&book, &moved)),
-        (None, Some(Refusal::Revoked))
+        (None, Some(CallerRefusal::Revoked))
     );
 }
 
@@ -203,7 +204,7 @@ fn an_import_is_whole_or_nothing_and_can_be_repeated() {
         import(&mut book, &keys),
         AdminReply::Unchanged { .. }
     ));
-    assert_eq!(refusal(&book, key), Some(Refusal::Revoked));
+    assert_eq!(refusal(&book, key), Some(CallerRefusal::Revoked));
     assert!(
         CatalogFile::from_catalog(book.ledger.catalog())
             .key
@@ -246,7 +247,7 @@ fn cluster_version_1_knows_none_of_this() {
     assert!(matches!(reply, AdminReply::Invalid(_)), "{reply:?}");
     let catalog = book.ledger.catalog();
     let caller = catalog.caller_of_license(&name("acme-free"), book.ledger.time());
-    assert_eq!(caller.err(), Some(Refusal::Invalid));
+    assert_eq!(caller.err(), Some(CallerRefusal::Invalid));
     assert!(!is_billed(catalog, "acme-free", "license:acme-free"));
     assert!(!catalog.knows(&account("live/acme/-/key=license:acme-free/each/open")));
 }

@@ -5,8 +5,9 @@ use crate::catalog::book::{Book, account, name};
 use std::fmt::Write;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::catalog::{PepperId, SecretMac};
-use tollgate_core::ledger::admin::{AdminReply, Change, Trial};
+use tollgate_core::ledger::admin::Trial;
+use tollgate_core::model::catalog::{PepperId, SecretMac};
+use tollgate_core::protocol::admin::{AdminReply, Change};
 use tollgate_core::protocol::audit::AuditEntry;
 
 fn mac(sha256: &[u8; 32]) -> SecretMac {
@@ -168,7 +169,7 @@ fn problems_are_bounded() {
     let many = "[[customer]]\nid = \"no good\"\n".repeat(1000);
     let file: CatalogFile = toml::from_str(&many).unwrap();
     let problems = file.validate().unwrap_err();
-    assert_eq!(problems.len(), tollgate_core::catalog::PROBLEMS_MAX);
+    assert_eq!(problems.len(), tollgate_core::model::problem::PROBLEMS_MAX);
     let long = format!("[[customer]]\nid = \"{}\\u0007\"\n", "x".repeat(10_000));
     let file: CatalogFile = toml::from_str(&long).unwrap();
     let problem = file.validate().unwrap_err()[0].to_string();

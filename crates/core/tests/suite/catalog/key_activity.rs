@@ -5,9 +5,10 @@ use tollgate_core::base::ids::{Incarnation, Nonce};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::Change;
-use tollgate_core::ledger::records::{RecordKey, USAGE_KEYS_PER_HOUR_MAX};
+use tollgate_core::ledger::accounts::usage::USAGE_KEYS_PER_HOUR_MAX;
+use tollgate_core::ledger::records::RecordKey;
 use tollgate_core::model::account::Environment;
+use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::command::{Command, ManyNetworks, OpenSession, Report, UsageLine};
 
 const HOUR_MS: u64 = 3_600_000;

@@ -4,13 +4,15 @@ use super::book::{Book, account, limit, mac, name, plan, status};
 use std::fmt::Write;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
+use tollgate_core::catalog::CallerRefusal;
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::catalog::{Allowance, LicenseStatus, Pace, Refusal};
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item, RestrictedKey};
 use tollgate_core::model::account::{Environment, Per};
+use tollgate_core::model::catalog::{Allowance, LicenseStatus, Pace};
 use tollgate_core::model::share::Bound;
 use tollgate_core::model::terms::{Ending, KeyTerms};
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::protocol::command::{Command, UsageLine};
+use tollgate_core::protocol::item::RestrictedKey;
 
 const CALLS: &str = "live/acme/-/customer/calls/open";
 const PLAN: &str = r#"
@@ -101,7 +103,7 @@ fn an_override_and_then_the_license_end_with_a_tick_that_moves_the_revision() {
     assert_eq!(book.ledger.catalog().next_end(), None);
     assert_eq!(
         book.ledger.catalog().principal("k", LedgerTime(0)),
-        Err(Refusal::LicenseExpired)
+        Err(CallerRefusal::LicenseExpired)
     );
     assert_eq!(apply(&mut book, &license(fields)), "unchanged\n");
 
@@ -125,7 +127,10 @@ fn the_grace_period_runs_from_when_the_license_became_past_due() {
         principal(&book, 109_999).unwrap().valid_until,
         Some(LedgerTime(110_000))
     );
-    assert_eq!(principal(&book, 110_000), Err(Refusal::LicenseSuspended));
+    assert_eq!(
+        principal(&book, 110_000),
+        Err(CallerRefusal::LicenseSuspended)
+    );
     tick_at(&mut book, 110);
     assert_eq!(limit_of(&book, CALLS), None);
     book.change(status("l", LicenseStatus::Active));
@@ -177,11 +182,11 @@ fn a_generated_key_keeps_its_restrictions_and_is_created_once() {
     assert_eq!(terms.plan.scopes, ["read".parse().unwrap()].into());
     assert_eq!(
         restored.catalog().resolve("n", &mac(2), expires),
-        Err(Refusal::KeyExpired)
+        Err(CallerRefusal::KeyExpired)
     );
     assert_eq!(
         restored.catalog().resolve("n", &mac(3), expires),
-        Err(Refusal::Invalid)
+        Err(CallerRefusal::Invalid)
     );
 }
 

@@ -22,18 +22,22 @@ use staging::{large_file, stage};
 use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Revision};
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{
-    Allowance, LicenseStatus, Limit, Pace, PepperId, Refusal, SecretCheck, SecretMac,
-};
-use tollgate_core::ledger::admin::{self, AdminCommand, AdminReply, Census, Change, Item};
+use tollgate_core::catalog::CallerRefusal;
+use tollgate_core::catalog::idempotency::REPLIES_MAX;
 use tollgate_core::model::account::{AccountId, Environment, Name, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{
+    Allowance, LicenseStatus, Limit, Pace, PepperId, SecretCheck, SecretMac,
+};
+use tollgate_core::model::principal::PrincipalLimit;
 use tollgate_core::model::rate::Rate;
+use tollgate_core::protocol::admin::{
+    AdminCommand, AdminReply, Census, Change, ITEMS_MAX, Item, PARTS_MAX, REASON_BYTES_MAX, parts,
+};
 use tollgate_core::protocol::audit;
 use tollgate_core::protocol::command::{
     Assign, Command, Entry, OpenNode, Position, PositionLine, Reply,
 };
-use tollgate_core::protocol::message::PrincipalLimit;
 
 #[test]
 fn the_largest_active_license_counts_for_the_customer() {
@@ -189,8 +193,8 @@ fn who_presents_a_key_and_why_not() {
             .map(|p| p.license.to_string())
     };
     assert_eq!(resolve(&book, "k1", 1), Ok("acme-free".to_owned()));
-    assert_eq!(resolve(&book, "k1", 2), Err(Refusal::Invalid));
-    assert_eq!(resolve(&book, "k2", 1), Err(Refusal::Invalid));
+    assert_eq!(resolve(&book, "k1", 2), Err(CallerRefusal::Invalid));
+    assert_eq!(resolve(&book, "k2", 1), Err(CallerRefusal::Invalid));
     let other_pepper = SecretMac {
         hmac: [1; 32],
         pepper: PepperId(2),
@@ -199,7 +203,7 @@ fn who_presents_a_key_and_why_not() {
         .ledger
         .catalog()
         .resolve("k1", &other_pepper, book.ledger.time());
-    assert_eq!(refused, Err(Refusal::Invalid));
+    assert_eq!(refused, Err(CallerRefusal::Invalid));
 
     // Rotation: both are good during the overlap of 3 s, then the new one only.
     book.change(Change::RotateKey {
@@ -216,7 +220,7 @@ fn who_presents_a_key_and_why_not() {
     for _ in 0..3 {
         book.tell(Command::Tick);
     }
-    assert_eq!(resolve(&book, "k1", 1), Err(Refusal::Revoked));
+    assert_eq!(resolve(&book, "k1", 1), Err(CallerRefusal::Revoked));
     assert!(resolve(&book, "k1", 2).is_ok());
     let key = book.ledger.catalog().key("k1").unwrap();
     let time = book.ledger.time();
@@ -228,20 +232,23 @@ fn who_presents_a_key_and_why_not() {
     );
 
     book.change(status("acme-free", LicenseStatus::Suspended));
-    assert_eq!(resolve(&book, "k1", 2), Err(Refusal::LicenseSuspended));
+    assert_eq!(
+        resolve(&book, "k1", 2),
+        Err(CallerRefusal::LicenseSuspended)
+    );
     assert_eq!(
         resolve(&book, "k1", 3),
-        Err(Refusal::Invalid),
+        Err(CallerRefusal::Invalid),
         "no news for who guesses"
     );
     book.change(status("acme-free", LicenseStatus::Active));
     book.change(Change::RevokeKey { key: name("k1") });
-    assert_eq!(resolve(&book, "k1", 2), Err(Refusal::Revoked));
-    assert_eq!(resolve(&book, "k1", 3), Err(Refusal::Invalid));
+    assert_eq!(resolve(&book, "k1", 2), Err(CallerRefusal::Revoked));
+    assert_eq!(resolve(&book, "k1", 3), Err(CallerRefusal::Invalid));
     assert!(matches!(book.apply(&[file]), AdminReply::Unchanged { .. }));
     assert_eq!(
         resolve(&book, "k1", 2),
-        Err(Refusal::Revoked),
+        Err(CallerRefusal::Revoked),
         "a file revives nothing"
     );
 }
@@ -510,7 +517,7 @@ fn the_ring_of_answers_is_bounded() {
         idempotency_key: Some(name(&format!("n{n}"))),
         ..command(Change::RevokeKey { key: name("none") })
     };
-    for n in 0..=admin::REPLIES_MAX {
+    for n in 0..=REPLIES_MAX {
         book.admin(&numbered(n));
     }
     let remembered = |n: usize, book: &mut Book| {
@@ -526,7 +533,7 @@ fn the_ring_of_answers_is_bounded() {
 fn the_form_of_a_command_is_checked() {
     let mut book = acme();
     let good = command(status("acme-pro", LicenseStatus::Suspended));
-    let long = "x".repeat(admin::REASON_BYTES_MAX + 1);
+    let long = "x".repeat(REASON_BYTES_MAX + 1);
     for reason in ["", "  ", "two\nlines", long.as_str()] {
         let bad = AdminCommand {
             reason: Arc::from(reason),
@@ -540,9 +547,9 @@ fn the_form_of_a_command_is_checked() {
     for change in [
         Change::Apply { items: vec![] },
         Change::Apply {
-            items: vec![customer("a"); admin::ITEMS_MAX + 1],
+            items: vec![customer("a"); ITEMS_MAX + 1],
         },
-        stage("f", admin::PARTS_MAX, vec![customer("a")]),
+        stage("f", PARTS_MAX, vec![customer("a")]),
         stage("f", 0, vec![]),
         Change::Commit {
             upload: name("f"),
@@ -826,7 +833,7 @@ fn an_import_of_new_customers_outdates_nobody() {
 #[test]
 fn a_change_that_touches_too_many_is_told_as_everyone() {
     let mut book = Book::new();
-    for part in admin::parts(large_file().into_iter().rev().collect()) {
+    for part in parts(large_file().into_iter().rev().collect()) {
         book.apply(&part);
     }
     let before = book.revision();

@@ -2,8 +2,8 @@
 //! to catch.
 
 use crate::catalog::book::{acme, limit, plan, status};
-use tollgate_core::catalog::LicenseStatus;
 use tollgate_core::model::account::Per;
+use tollgate_core::model::catalog::LicenseStatus;
 use tollgate_core::planted;
 
 #[test]

@@ -5,11 +5,12 @@ use crate::catalog::book::{
     Book, CALLS, EACH, account, acme, command, customer, license, limit, mac, name, plan,
 };
 use proptest::prelude::*;
-use tollgate_core::catalog::LicenseStatus;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Census, Change, Item};
 use tollgate_core::model::account::{Environment, Per};
-use tollgate_core::model::calendar::{BillingDay, StatedCalendar, Zone, ZoneRule};
+use tollgate_core::model::calendar::{BillingDay, StatedCalendar, Zone};
+use tollgate_core::model::catalog::LicenseStatus;
+use tollgate_core::model::zone::ZoneRule;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Census, Change, Item};
 use tollgate_core::protocol::audit;
 
 fn any_calendar() -> impl Strategy<Value = StatedCalendar> {

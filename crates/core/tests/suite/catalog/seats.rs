@@ -4,8 +4,8 @@ use super::book::{Book, audit_of, name};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use tollgate_core::base::tagged::Tagged;
-use tollgate_core::ledger::admin::{AdminReply, Change};
 use tollgate_core::model::account::Environment;
+use tollgate_core::protocol::admin::{AdminReply, Change};
 use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::seats::{SeatAsk, SeatAsks, SeatId, SeatIntent, SeatState};
 

@@ -2,8 +2,11 @@
 //! atomically.
 
 use crate::catalog::book::{Book, audit_of, command, customer, license, limit, name, plan};
-use tollgate_core::ledger::admin::{self, AdminCommand, AdminReply, Change, Item};
+use tollgate_core::catalog::staging::{STAGED_BYTES_MAX, UPLOAD_TTL_MS};
 use tollgate_core::model::account::Per;
+use tollgate_core::protocol::admin::{
+    AdminCommand, AdminReply, Change, ITEMS_MAX, Item, items_hash, parts,
+};
 use tollgate_core::protocol::command::Command;
 
 pub(crate) fn stage(upload: &str, part: u32, items: Vec<Item>) -> Change {
@@ -28,9 +31,9 @@ pub(crate) fn large_file() -> Vec<Item> {
 #[test]
 fn a_large_file_is_staged_and_takes_effect_at_once() {
     let items = large_file();
-    let parts = admin::parts(items.clone());
+    let parts = parts(items.clone());
     assert!(parts.len() > 2);
-    let hash = admin::items_hash(&items);
+    let hash = items_hash(&items);
     let count = u32::try_from(parts.len()).unwrap();
     let commit = Change::Commit {
         upload: name("f"),
@@ -85,7 +88,7 @@ fn parts_of_two_files_are_never_mixed() {
     let commit = Change::Commit {
         upload: name("f"),
         parts: 2,
-        hash: admin::items_hash(&file),
+        hash: items_hash(&file),
     };
     let AdminReply::Invalid(problems) = book.change(commit.clone()) else {
         panic!()
@@ -107,14 +110,14 @@ fn uploads_that_nobody_commits_go() {
     let commit = |upload: &str| Change::Commit {
         upload: name(upload),
         parts: 1,
-        hash: admin::items_hash(&[customer(upload)]),
+        hash: items_hash(&[customer(upload)]),
     };
     assert!(
         matches!(book.change(commit("u0")), AdminReply::NotFound(_)),
         "the oldest made room"
     );
     assert!(matches!(book.change(commit("u4")), AdminReply::Done { .. }));
-    for _ in 0..=admin::UPLOAD_TTL_MS / 1000 {
+    for _ in 0..=UPLOAD_TTL_MS / 1000 {
         book.tell(Command::Tick);
     }
     assert!(
@@ -127,11 +130,9 @@ fn uploads_that_nobody_commits_go() {
 fn staging_is_bounded_in_bytes() {
     let mut book = Book::new();
     let id = "c".repeat(64);
-    let part: Vec<_> = (0..admin::ITEMS_MAX)
-        .map(|_| license(&id, &id, &id))
-        .collect();
+    let part: Vec<_> = (0..ITEMS_MAX).map(|_| license(&id, &id, &id)).collect();
     let size: usize = part.iter().map(Item::size_bytes).sum();
-    let fits = u32::try_from(admin::STAGED_BYTES_MAX / size).unwrap();
+    let fits = u32::try_from(STAGED_BYTES_MAX / size).unwrap();
     book.change(stage("other", 0, part.clone()));
     for n in 0..fits {
         let reply = book.change(stage("f", n, part.clone()));

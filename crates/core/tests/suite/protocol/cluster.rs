@@ -20,7 +20,7 @@ use tollgate_core::protocol::message::{
     Held, Lease, LeaseAnswer, Recall, SessionAnswer, SlotAnswer,
 };
 use tollgate_core::quota::issuer::{self, Issuer, ResolveLease};
-use tollgate_core::quota::lessee::{self, Cell, Fate, Lessee};
+use tollgate_core::quota::lessee::{self, Fate, Lessee, LesseeCell};
 use tollgate_core::quota::reporter::{JournalRecord, Reporter};
 
 /// A message on its way. Edges are meant by their boot: one that died gets nothing.
@@ -465,19 +465,21 @@ impl Cluster {
             let from = (node.id, node.boot);
             while let Some(output) = node.issuer.poll() {
                 said.push(match output {
-                    issuer::Output::Propose(position) => Message::Position(at, position),
-                    issuer::Output::Answer(answer) => Message::Answer(from, answer),
-                    issuer::Output::Recall { to, recall } => Message::Recall(from, to, recall),
-                    issuer::Output::Tick => panic!("no window begins here"),
+                    issuer::IssuerOutput::Propose(position) => Message::Position(at, position),
+                    issuer::IssuerOutput::Answer(answer) => Message::Answer(from, answer),
+                    issuer::IssuerOutput::Recall { to, recall } => {
+                        Message::Recall(from, to, recall)
+                    }
+                    issuer::IssuerOutput::Tick => panic!("no window begins here"),
                 });
             }
         }
         for edge in &mut self.edges {
             while let Some(output) = edge.lessee.poll(self.now) {
                 said.push(match output {
-                    lessee::Output::Lease { to, lease } => Message::Lease(index(to), lease),
-                    lessee::Output::Held { to, held } => Message::Held(index(to), held),
-                    lessee::Output::Fenced => panic!("a living edge is not fenced"),
+                    lessee::LesseeOutput::Lease { to, lease } => Message::Lease(index(to), lease),
+                    lessee::LesseeOutput::Held { to, held } => Message::Held(index(to), held),
+                    lessee::LesseeOutput::Fenced => panic!("a living edge is not fenced"),
                 });
             }
             while let Some(record) = edge.reporter.poll_journal() {

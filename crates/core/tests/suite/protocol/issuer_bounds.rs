@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use tollgate_core::base::ids::{Boot, Epoch, Incarnation, LeaseNo, NodeId, Nonce};
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::Item;
 use tollgate_core::model::account::{AccountId, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable};
+use tollgate_core::protocol::admin::Item;
 use tollgate_core::protocol::command::{
     Command, Entry, OpenSession, OpenSessionReply, Position, Reply,
 };
 use tollgate_core::protocol::message::{Lease, LeaseLine, SlotLease, SlotOutcome};
-use tollgate_core::quota::issuer::{Issuer, Output};
+use tollgate_core::quota::issuer::{Issuer, IssuerOutput};
 
 /// Bytes that an entry of the log has for one command.
 const COMMAND_BYTES: usize = 60 * 1024;
@@ -48,7 +48,7 @@ pub(crate) fn lease(boot: u64, epoch: u64, lines: Vec<LeaseLine>) -> Lease {
 pub(crate) fn positions(issuer: &mut Issuer) -> Vec<Position> {
     let mut positions = Vec::new();
     while let Some(output) = issuer.poll() {
-        if let Output::Propose(position) = output {
+        if let IssuerOutput::Propose(position) = output {
             positions.push(position);
         }
     }
@@ -112,8 +112,8 @@ fn what_the_log_brings_an_edge_is_told_together() {
     };
     ledger.apply(ledger.index() + 1, &entry);
     issuer.handle_applied(Mono(1010), &ledger);
-    let told: Vec<Output> = std::iter::from_fn(|| issuer.poll()).collect();
-    let [Output::Answer(news)] = &told[..] else {
+    let told: Vec<IssuerOutput> = std::iter::from_fn(|| issuer.poll()).collect();
+    let [IssuerOutput::Answer(news)] = &told[..] else {
         panic!("{} messages", told.len())
     };
     let SlotOutcome::Lines { lines, .. } = &news.slots[0].outcome else {
@@ -285,9 +285,9 @@ fn accounts_that_nobody_uses_do_not_hold_up_the_return_of_a_pool() {
 
 /// The edges that are asked for units of a quota with this window, when all of them are stranded.
 /// Edge 3 speaks protocol 1.
-fn recalled_from(window: tollgate_core::model::account::Window) -> BTreeSet<u64> {
-    use tollgate_core::catalog::{Overage, Quota};
-    use tollgate_core::ledger::admin::Change;
+fn recalled_from(window: tollgate_core::model::window::Window) -> BTreeSet<u64> {
+    use tollgate_core::model::catalog::{Overage, Quota};
+    use tollgate_core::protocol::admin::Change;
     use tollgate_core::protocol::command::{Assign, PositionLine};
     let (mut ledger, _) = licensed(1);
     let Command::Admin(mut raise) = apply(Vec::new()) else {
@@ -338,7 +338,7 @@ fn recalled_from(window: tollgate_core::model::account::Window) -> BTreeSet<u64>
     issuer.handle_outdated(Boot(3));
     issuer.handle_lease(Mono(1000), &ledger, &lease(2, 3, vec![line(account)]));
     let recalls = std::iter::from_fn(|| issuer.poll()).filter_map(|output| match output {
-        Output::Recall { to, .. } => Some(to.0),
+        IssuerOutput::Recall { to, .. } => Some(to.0),
         _ => None,
     });
     recalls.collect()
@@ -346,7 +346,7 @@ fn recalled_from(window: tollgate_core::model::account::Window) -> BTreeSet<u64>
 
 #[test]
 fn an_old_edge_gets_no_recall_that_it_cannot_decode() {
-    use tollgate_core::model::account::Window;
+    use tollgate_core::model::window::Window;
     assert_eq!(recalled_from(Window::Month), [3, 4].into());
     assert_eq!(recalled_from(Window::Year), [4].into());
 }

@@ -5,14 +5,14 @@ use crate::protocol::orders::opened;
 use crate::protocol::world::{apply, name};
 use tollgate_core::base::ids::{Boot, NodeId, Nonce};
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::{
-    Allowance, Limit, OnUnavailable, Overage, PepperId, Quota, SecretMac,
-};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{ITEMS_MAX, Item};
-use tollgate_core::model::account::Window;
 use tollgate_core::model::account::{AccountId, Environment, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{
+    Allowance, Limit, OnUnavailable, Overage, PepperId, Quota, SecretMac,
+};
+use tollgate_core::model::window::Window;
+use tollgate_core::protocol::admin::{ITEMS_MAX, Item};
 use tollgate_core::protocol::command::{Assign, Command, Entry, OpenNode};
 use tollgate_core::protocol::message::{LeaseState, SlotOutcome};
 use tollgate_core::quota::issuer::Issuer;

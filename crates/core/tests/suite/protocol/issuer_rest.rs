@@ -6,12 +6,13 @@ use crate::protocol::orders::opened;
 use crate::protocol::world::{apply, name};
 use tollgate_core::base::ids::{Boot, NodeId, Nonce, Seq, SessionId, Slot};
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::Item;
-use tollgate_core::ledger::windows::LATE_MS;
-use tollgate_core::model::account::{AccountId, Per, Window};
+use tollgate_core::ledger::accounts::windows::LATE_MS;
+use tollgate_core::model::account::{AccountId, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable};
+use tollgate_core::model::window::Window;
+use tollgate_core::protocol::admin::Item;
 use tollgate_core::protocol::command::{Assign, CloseSession, Command, Entry, OpenNode};
 use tollgate_core::quota::issuer::Issuer;
 

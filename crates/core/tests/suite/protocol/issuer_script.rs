@@ -14,7 +14,7 @@ use tollgate_core::protocol::command::{Command, Position, PositionReply, Reply};
 use tollgate_core::protocol::message::{
     AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, SlotAnswer, SlotLease, SlotOutcome,
 };
-use tollgate_core::quota::issuer::{Issuer, Output, ResolveLease};
+use tollgate_core::quota::issuer::{Issuer, IssuerOutput, ResolveLease};
 
 struct Node {
     issuer: Issuer,
@@ -249,15 +249,15 @@ impl IssuerScript {
         for (number, node) in &mut nodes {
             while let Some(output) = node.issuer.poll() {
                 match output {
-                    Output::Propose(position) => self.propose(*number, position),
-                    Output::Answer(answer) => self.tell_answer(&answer),
-                    Output::Recall { to, recall } => self.told.push(format!(
+                    IssuerOutput::Propose(position) => self.propose(*number, position),
+                    IssuerOutput::Answer(answer) => self.tell_answer(&answer),
+                    IssuerOutput::Recall { to, recall } => self.told.push(format!(
                         "-> edge {to}: recall {} of {} under epoch {}",
                         recall.number,
                         limit_name(recall.account.as_str()),
                         recall.epoch
                     )),
-                    Output::Tick => self.told.push("-> ledger: tick".to_owned()),
+                    IssuerOutput::Tick => self.told.push("-> ledger: tick".to_owned()),
                 }
             }
         }

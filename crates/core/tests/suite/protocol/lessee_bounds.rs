@@ -8,9 +8,10 @@ use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::command::LINES_MAX;
 use tollgate_core::protocol::message::{
-    AnswerLine, Lease, LeaseAnswer, LeaseState, Route, SlotAnswer, SlotOutcome,
+    AnswerLine, LEASE_BYTES_MAX, LEASE_LINES_MAX, Lease, LeaseAnswer, LeaseState, Route,
+    SlotAnswer, SlotOutcome,
 };
-use tollgate_core::quota::lessee::{Cell, Fate, LEASE_BYTES_MAX, LEASE_LINES_MAX, Lessee, Output};
+use tollgate_core::quota::lessee::{Fate, Lessee, LesseeCell, LesseeOutput};
 
 const EDGE: Boot = Boot(9);
 const ACCOUNTS: usize = 20_000;
@@ -82,7 +83,7 @@ fn lessee(accounts: &[AccountId]) -> (Lessee<PlainCell>, BTreeMap<AccountId, Pla
 fn leases(lessee: &mut Lessee<PlainCell>, now: Mono) -> Vec<Lease> {
     let outputs = std::iter::from_fn(|| lessee.poll(now));
     let lease = |output| match output {
-        Output::Lease { lease, .. } => lease,
+        LesseeOutput::Lease { lease, .. } => lease,
         other => panic!("{other:?}"),
     };
     outputs.map(lease).collect()
@@ -235,7 +236,7 @@ fn accounts_that_nobody_uses_are_handed_in_and_dropped_and_open_nothing_twice() 
     }
     assert_eq!(lessee.let_go(fate), unused.len());
     assert_eq!(lessee.cells().count(), accounts.len() - unused.len());
-    let units: Units = cells.values().map(Cell::free).sum();
+    let units: Units = cells.values().map(LesseeCell::free).sum();
     assert_eq!(units, 5 * (accounts.len() - unused.len()) as u64);
     // A late copy of the answer that opened one of them.
     let account = &unused[0];

@@ -13,7 +13,7 @@ use tollgate_core::base::time::Mono;
 use tollgate_core::protocol::message::{
     AnswerLine, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, Route, SlotAnswer, SlotOutcome,
 };
-use tollgate_core::quota::lessee::{Cell, Lessee, Output, Refusal};
+use tollgate_core::quota::lessee::{Lessee, LesseeCell, LesseeOutput, Refusal};
 
 /// A cell in plain numbers; clones are the same cell.
 #[derive(Clone, Default)]
@@ -51,7 +51,7 @@ impl PlainCell {
     }
 }
 
-impl Cell for PlainCell {
+impl LesseeCell for PlainCell {
     fn deposit(&self, units: Units) {
         self.0.free.set(self.0.free.get() + units);
     }
@@ -291,16 +291,16 @@ fn state(word: &str) -> LeaseState {
     found.unwrap_or_else(|| panic!("no such state: {word}"))
 }
 
-fn output_text(output: &Output) -> String {
+fn output_text(output: &LesseeOutput) -> String {
     match output {
-        Output::Lease { to, lease } => format!("-> node {to}: {}", lease_text(lease)),
-        Output::Held { to, held } => {
+        LesseeOutput::Lease { to, lease } => format!("-> node {to}: {}", lease_text(lease)),
+        LesseeOutput::Held { to, held } => {
             format!(
                 "-> node {to}: recall {} answered, {} held, {} seen under no {}",
                 held.number, held.held, held.granted_seen, held.lease_no
             )
         }
-        Output::Fenced => String::from("this boot is fenced"),
+        LesseeOutput::Fenced => String::from("this boot is fenced"),
     }
 }
 
@@ -337,7 +337,7 @@ fn a_new_boot_is_not_given_up_for_what_was_said_of_the_one_before() {
         script.outcome(1, 0, SlotOutcome::Fenced);
     }
     let LesseeScript { lessee, now, .. } = &mut script;
-    assert_eq!(lessee.poll(*now), Some(Output::Fenced));
+    assert_eq!(lessee.poll(*now), Some(LesseeOutput::Fenced));
     lessee.handle_new_boot(*now, Boot(10));
     assert_eq!(lessee.poll(*now), None);
 }

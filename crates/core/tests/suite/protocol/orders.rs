@@ -13,8 +13,8 @@ use tollgate_core::protocol::message::{
     AnswerLine, Lease, LeaseAnswer, LeaseLine, LeaseState, Route, SlotAnswer, SlotLease,
     SlotOutcome,
 };
-use tollgate_core::quota::issuer::{Issuer, Output};
-use tollgate_core::quota::lessee::{Cell, Lessee};
+use tollgate_core::quota::issuer::{Issuer, IssuerOutput};
+use tollgate_core::quota::lessee::{Lessee, LesseeCell};
 
 const NOW: Mono = Mono(1000);
 
@@ -167,7 +167,7 @@ fn with_a_pool() -> (Ledger, Issuer) {
     let mut ledger = opened(catalog(&[("calls", 1000)]));
     let mut issuer = Issuer::new(NodeId(1), Boot(1));
     ask(&mut issuer, &ledger, 3, line(1, 0, 50, 0));
-    let Some(Output::Propose(position)) = issuer.poll() else {
+    let Some(IssuerOutput::Propose(position)) = issuer.poll() else {
         panic!("an empty pool is filled");
     };
     let index = ledger.index() + 1;

@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use tollgate_core::base::ids::{Boot, Seq, SessionId, Units};
 use tollgate_core::base::time::Mono;
-use tollgate_core::ledger::sessions::UNACKNOWLEDGED_MAX;
 use tollgate_core::model::account::{AccountId, Environment, Name};
 use tollgate_core::protocol::command::{LINES_MAX, Report, ReportReply, UsageLine};
-use tollgate_core::protocol::message::SessionAnswer;
+use tollgate_core::protocol::message::{SessionAnswer, UNACKNOWLEDGED_MAX};
 use tollgate_core::quota::reporter::{JournalRecord, REPORT_BYTES_MAX, Reporter};
 
 const ACTIVE: u64 = 5000;

@@ -6,13 +6,13 @@ use crate::protocol::orders::opened;
 use crate::protocol::world::{apply, name, report};
 use tollgate_core::base::ids::{Boot, LeaseNo, NodeId, Units};
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::Item;
-use tollgate_core::ledger::crowd::USER_ACCOUNTS_MAX;
-use tollgate_core::ledger::sessions::SUSPENSE_ROWS_MAX;
+use tollgate_core::ledger::accounts::cardinality::USER_ACCOUNTS_MAX;
+use tollgate_core::ledger::accounts::suspense::SUSPENSE_ROWS_MAX;
 use tollgate_core::model::account::{AccountId, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable};
+use tollgate_core::protocol::admin::Item;
 use tollgate_core::protocol::command::{
     Command, Entry, LINES_MAX, Position, PositionLine, SpentLine,
 };

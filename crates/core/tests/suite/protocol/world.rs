@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId, Slot};
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
 use tollgate_core::model::account::{AccountId, Environment, Name, Per};
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable, PepperId, SecretMac};
+use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::{
     Assign, CloseSession, Command, Entry, LineOutcome, OpenNode, OpenSession, Position,
     PositionLine, PositionOutcome, Reply, Report, SpentLine, UsageLine,

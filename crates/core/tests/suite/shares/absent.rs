@@ -5,7 +5,7 @@ use crate::shares::clock::{MS, SECOND, Time};
 use crate::shares::figures::{passed, world};
 use crate::shares::trouble::Broken;
 use crate::shares::world::World;
-use tollgate_core::ledger::absence::Absence;
+use tollgate_core::ledger::tables::absence::Absence;
 use tollgate_core::protocol::command::{Attendance, Command};
 
 const LONG: Time = 600 * SECOND;

@@ -8,7 +8,7 @@ use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::rate::Bucket;
 use tollgate_core::model::share::Share;
-use tollgate_core::shares::sharer::{Cell, Deadline};
+use tollgate_core::shares::sharer::{Deadline, SharerCell};
 
 /// A deadline that the cells of a slot share.
 #[derive(Clone)]
@@ -122,7 +122,7 @@ impl Inner {
     }
 }
 
-impl Cell for PlainCell {
+impl SharerCell for PlainCell {
     type Deadline = End;
 
     fn replace(&self, now: Mono, share: Share, brings: Units, deadline: &End) -> Units {

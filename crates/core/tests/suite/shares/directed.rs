@@ -12,7 +12,7 @@ use tollgate_core::base::ids::ContactNo;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::model::share::ASK_TTL_MS;
 use tollgate_core::protocol::message::{AskAnswer, ShareLines, Shares, SharesOutcome, SlotShares};
-use tollgate_core::shares::sharer::{AskEnd, Cell as _, Output, Refused, Want};
+use tollgate_core::shares::sharer::{AskEnd, Refused, SharerCell as _, SharerOutput, Want};
 
 /// Two nodes, of which the first issues, and edges that want so many units a second of 100.
 fn world(seed: u64, wants: &[u64]) -> World {
@@ -384,7 +384,7 @@ fn checks_that_wait_behind_others_for_a_dead_issuer_are_not_told_that_they_are_t
     }
     let outputs = std::iter::from_fn(|| edge.sharer.poll(now.plus_ms(ASK_TTL_MS)));
     let ends = outputs.filter_map(|output| match output {
-        Output::Asked { end, .. } => Some(end),
+        SharerOutput::Asked { end, .. } => Some(end),
         _ => None,
     });
     assert_eq!(ends.collect::<Vec<_>>(), [AskEnd::Unanswered; 20]);

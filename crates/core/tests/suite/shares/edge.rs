@@ -9,7 +9,7 @@ use tollgate_core::base::ids::{AskNo, Boot, Incarnation, NodeId, Nonce, SessionI
 use tollgate_core::model::account::{AccountId, Name};
 use tollgate_core::protocol::command::{Command, OpenSession, OpenSessionReply, Reply};
 use tollgate_core::protocol::message::{Route, Shares, Standing};
-use tollgate_core::shares::sharer::{AskEnd, Output, Sharer, Want};
+use tollgate_core::shares::sharer::{AskEnd, Sharer, SharerOutput, Want};
 
 /// Between two keepalives, measurements and looks at the time.
 const KEEPALIVE: Time = SECOND;
@@ -286,12 +286,12 @@ impl World {
                 return;
             };
             match output {
-                Output::Demand { to, demand } => {
+                SharerOutput::Demand { to, demand } => {
                     this.messages += 1;
                     let node = usize::try_from(to.0).unwrap() - 1;
                     self.send_up(edge, node, &Up::Demand(demand));
                 }
-                Output::Asked { ask, end } => {
+                SharerOutput::Asked { ask, end } => {
                     let (boot, life) = (this.boot, this.life);
                     if end == AskEnd::Passes && self.troubled() && ask.0.is_multiple_of(3) {
                         self.edges[edge].waiting.remove(&ask);
@@ -315,7 +315,7 @@ impl World {
                         AskEnd::Refused(_) | AskEnd::Unanswered => self.count(edge, is_rate, false),
                     }
                 }
-                Output::Fenced => panic!("nobody else starts edge {edge}"),
+                SharerOutput::Fenced => panic!("nobody else starts edge {edge}"),
             }
         }
     }

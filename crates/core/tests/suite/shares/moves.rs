@@ -10,7 +10,7 @@ use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::model::share::CONTACT_TTL_MS;
 use tollgate_core::protocol::message::{Route, Standing};
-use tollgate_core::shares::sharer::{AskEnd, Output};
+use tollgate_core::shares::sharer::{AskEnd, SharerOutput};
 
 /// The only edge holds a share, has asked for more, and hears that the slot is the second node's.
 /// Answers its time.
@@ -63,15 +63,15 @@ fn checks_that_come_meanwhile_say_nothing_to_the_former_issuer_and_ask_the_next(
     let (mut ends, mut told) = (Vec::new(), false);
     while let Some(output) = sharer.poll(now.plus_ms(50)) {
         match output {
-            Output::Asked { end, .. } => ends.push(end),
-            Output::Demand { to, demand } => {
+            SharerOutput::Asked { end, .. } => ends.push(end),
+            SharerOutput::Demand { to, demand } => {
                 assert_eq!(to, world.nodes[1].id);
                 told |= demand.slots[0]
                     .lines
                     .iter()
                     .any(|line| line.account == other);
             }
-            Output::Fenced => panic!("nobody else starts this edge"),
+            SharerOutput::Fenced => panic!("nobody else starts this edge"),
         }
     }
     assert_eq!(

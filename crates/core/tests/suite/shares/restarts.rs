@@ -7,13 +7,13 @@ use tollgate_core::base::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Seq, Ses
 use tollgate_core::base::time::{LedgerTime, Mono, Received, Sent};
 use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, Change};
 use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::admin::{AdminCommand, Change};
 use tollgate_core::protocol::command::{
     Assign, CloseSession, Command, Entry, OpenNode, OpenSession, OpenSessionReply, Reply,
 };
 use tollgate_core::shares::divider::{Divider, View};
-use tollgate_core::shares::sharer::{AskEnd, Output, Sharer, Want};
+use tollgate_core::shares::sharer::{AskEnd, Sharer, SharerOutput, Want};
 
 const NODE: NodeId = NodeId(1);
 
@@ -175,13 +175,13 @@ impl Pair {
                     sharer.handle_shares(now, from, &shares);
                 }
                 match sharer.poll(now) {
-                    Some(Output::Demand { mut demand, .. }) => {
+                    Some(SharerOutput::Demand { mut demand, .. }) => {
                         divider.handle_demand(now, &view, &demand);
                         demand.slots.iter_mut().for_each(|slot| slot.asks.clear());
                         divider.handle_demand(now, &view, &demand);
                     }
-                    Some(Output::Asked { end, .. }) => ends.push(end),
-                    Some(Output::Fenced) | None => break,
+                    Some(SharerOutput::Asked { end, .. }) => ends.push(end),
+                    Some(SharerOutput::Fenced) | None => break,
                 }
             }
         }

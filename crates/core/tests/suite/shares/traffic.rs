@@ -11,7 +11,7 @@ use tollgate_core::model::account::AccountId;
 use tollgate_core::model::rate::{Bucket, Rate};
 use tollgate_core::model::share::{ASK_TTL_MS, Bound, DIVIDE_MS};
 use tollgate_core::protocol::message::Route;
-use tollgate_core::shares::sharer::{AskEnd, Output, Sharer, Want};
+use tollgate_core::shares::sharer::{AskEnd, Sharer, SharerOutput, Want};
 
 /// What falls into one step leaves in one message, and a round trip takes one: no pair comes above
 /// some 200 a second here.
@@ -93,11 +93,11 @@ impl Edge {
         }
         while let Some(output) = self.sharer.poll(now) {
             match output {
-                Output::Demand { demand, .. } => {
+                SharerOutput::Demand { demand, .. } => {
                     self.tally.messages += 1;
                     issuer.with(|divider, now, view| divider.handle_demand(now, view, &demand));
                 }
-                Output::Asked { ask, end } => {
+                SharerOutput::Asked { ask, end } => {
                     let (place, began) = self.waiting.remove(&ask).unwrap();
                     if end == AskEnd::LookAgain {
                         self.check(now, place, began);
@@ -106,7 +106,7 @@ impl Edge {
                         self.tally.asked += 1;
                     }
                 }
-                Output::Fenced => panic!("nobody else starts this edge"),
+                SharerOutput::Fenced => panic!("nobody else starts this edge"),
             }
         }
     }

@@ -12,11 +12,11 @@ use crate::shares::observer::{Limits, Observer, Valid};
 use std::collections::BTreeMap;
 use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Slot};
 use tollgate_core::base::time::{LedgerTime, Sent};
-use tollgate_core::catalog::{Allowance, Limit, OnUnavailable};
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, Change, Item};
 use tollgate_core::model::account::Name;
 use tollgate_core::model::calendar::StatedCalendar;
+use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable};
+use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::{Assign, Command, Entry, Reply};
 
 /// What a run is about.

@@ -6,8 +6,9 @@ use jiff::Timestamp;
 use jiff::civil::date;
 use jiff::tz::TimeZone;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::model::account::Window;
-use tollgate_core::model::calendar::{Calendar, ZoneRule};
+use tollgate_core::model::calendar::Calendar;
+use tollgate_core::model::window::Window;
+use tollgate_core::model::zone::ZoneRule;
 
 pub(super) fn time(text: &str) -> LedgerTime {
     ledger_time(text.parse().unwrap())

@@ -4,7 +4,7 @@ use super::zones::file;
 use super::{AdminReply, Book, Command, HOUR_MS, MIDNIGHT, OpenNode, Reply, account};
 use tollgate_core::base::ids::{NodeId, Nonce};
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::ledger::windows::SHORT_GRACE_MS;
+use tollgate_core::ledger::accounts::windows::SHORT_GRACE_MS;
 use tollgate_core::protocol::command::{Assign, AssignReply, OpenNodeReply};
 
 /// A ledger whose issuer owns the slot of `globex`, which has 100 units in each window.

@@ -9,12 +9,13 @@ mod zones;
 use tollgate_core::base::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId, Units};
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::catalog::{PepperId, SecretMac};
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change, Item};
-use tollgate_core::ledger::crowd::USER_ACCOUNTS_MAX;
-use tollgate_core::ledger::windows::{EARLY_MS, GRACE_MS, LATE_MS};
+use tollgate_core::ledger::accounts::cardinality::USER_ACCOUNTS_MAX;
+use tollgate_core::ledger::accounts::windows::{EARLY_MS, LATE_MS};
 use tollgate_core::ledger::{Alarm, Ledger};
 use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::calendar::GRACE_MS;
+use tollgate_core::model::catalog::{PepperId, SecretMac};
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::protocol::command::{
     Assign, AssignReply, Command, Entry, LineOutcome, OpenNode, OpenNodeReply, OpenSession,
     OpenSessionReply, Position, PositionLine, PositionOutcome, Reply, Report, ReportReply,

@@ -5,13 +5,14 @@ use super::{account, items};
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use tollgate_core::catalog::OnSwitch;
 use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::admin::Trial;
-use tollgate_core::model::account::{Environment, Window};
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::catalog::OnSwitch;
+use tollgate_core::model::principal::PrincipalLimit;
+use tollgate_core::model::window::Window;
 use tollgate_core::protocol::audit::AuditEntry;
-use tollgate_core::protocol::message::PrincipalLimit;
 
 /// Beside `free` with its 100 a day: other numbers of the same limit, and limits of other kinds and
 /// owners.

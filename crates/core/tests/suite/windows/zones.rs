@@ -8,9 +8,10 @@ use expect_test::expect;
 use proptest::prelude::*;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::model::account::{Environment, Window};
+use tollgate_core::model::account::Environment;
 use tollgate_core::model::calendar::{Calendar, StatedCalendar};
-use tollgate_core::protocol::message::Principal;
+use tollgate_core::model::principal::Principal;
+use tollgate_core::model::window::Window;
 
 const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
 /// What another database might say: summer time all year.

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
-use tollgate_core::catalog::Pace;
+use tollgate_core::model::catalog::Pace;
 use tollgate_core::model::rate::{Bucket, Rate};
 use tollgate_core::model::share::Share;
 use tollgate_core::protocol::estimates::ESTIMATE_INTERVAL_MS;

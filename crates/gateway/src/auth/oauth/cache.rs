@@ -1,6 +1,6 @@
 //! [`Cache`]: remembers results by the hash of a token, in bounded memory.
 
-use super::jwks::SigningKey;
+use super::jwks::ProviderKey;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -26,7 +26,7 @@ impl Digest {
 }
 
 /// A token that has passed all checks.
-pub(super) struct Verified {
+pub(super) struct VerifiedToken {
     pub(super) identity: Identity,
     /// The [serial number](super::Provider::serial) of its provider.
     pub(super) provider: u64,
@@ -37,7 +37,7 @@ pub(super) struct Verified {
 
 /// What has shown a token to be genuine.
 pub(super) enum Proof {
-    Signature(Arc<SigningKey>),
+    Signature(Arc<ProviderKey>),
     Introspection { ask_again_at: Instant },
 }
 
@@ -56,11 +56,11 @@ impl Proof {
 /// Each shard has a young and an old generation. Entries go into the young one when they are added or
 /// used. When it is full, it replaces the old one.
 pub(super) struct Cache<V> {
-    shards: Box<[RwLock<Shard<V>>]>,
+    shards: Box<[RwLock<TokenShard<V>>]>,
     generation_bytes: usize,
 }
 
-struct Shard<V> {
+struct TokenShard<V> {
     young: HashMap<Digest, (V, usize)>,
     young_bytes: usize,
     old: HashMap<Digest, (V, usize)>,
@@ -70,7 +70,7 @@ impl<V: Clone> Cache<V> {
     /// A cache that takes about `bytes_max` of memory when it is full.
     pub(super) fn new(bytes_max: usize) -> Self {
         let shard = |_| {
-            RwLock::new(Shard {
+            RwLock::new(TokenShard {
                 young: HashMap::new(),
                 young_bytes: 0,
                 old: HashMap::new(),
@@ -109,12 +109,12 @@ impl<V: Clone> Cache<V> {
         shard.unwrap_or_else(PoisonError::into_inner).remove(digest);
     }
 
-    fn shard(&self, digest: &Digest) -> &RwLock<Shard<V>> {
+    fn shard(&self, digest: &Digest) -> &RwLock<TokenShard<V>> {
         &self.shards[usize::from(digest.0[0]) % SHARDS]
     }
 }
 
-impl<V> Shard<V> {
+impl<V> TokenShard<V> {
     /// Adds an entry that is in neither generation.
     fn add(&mut self, digest: Digest, value: V, bytes: usize, generation_bytes: usize) {
         if self.young_bytes + bytes > generation_bytes {

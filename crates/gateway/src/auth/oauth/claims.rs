@@ -3,7 +3,7 @@
 //! JWTs and answers to introspections go through the same checks. Few providers follow RFC 9068 by
 //! default, so the spellings of the common ones are accepted too.
 
-use super::Refusal;
+use super::TokenRefusal;
 use serde_json::{Map, Value};
 use std::time::Duration;
 use tollgate_core::model::identity::IdentityProvider;
@@ -61,30 +61,30 @@ impl Claims {
         provider: &IdentityProvider,
         now: Duration,
         leeway: Duration,
-    ) -> Result<Grant<'_>, Refusal> {
+    ) -> Result<Grant<'_>, TokenRefusal> {
         // RFC 7662 makes every claim optional.
         let may_lack = |name| self.is_introspected && self.get(name).is_none();
         if !may_lack("iss") && self.issuer() != Some(&provider.issuer) {
-            return Err(Refusal::UnknownIssuer);
+            return Err(TokenRefusal::UnknownIssuer);
         }
         if self.get("cnf").is_some() {
-            return Err(Refusal::SenderConstrained);
+            return Err(TokenRefusal::SenderConstrained);
         }
         if !self.is_access_token() {
-            return Err(Refusal::NotAnAccessToken);
+            return Err(TokenRefusal::NotAnAccessToken);
         }
         if !self.is_for(provider) {
-            return Err(Refusal::Audience);
+            return Err(TokenRefusal::Audience);
         }
         let valid_until = match may_lack("exp") {
             true => Duration::MAX,
             false => self.time("exp")?.saturating_add(leeway),
         };
         if now >= valid_until {
-            return Err(Refusal::Expired);
+            return Err(TokenRefusal::Expired);
         }
         if self.get("nbf").is_some() && self.time("nbf")? > now.saturating_add(leeway) {
-            return Err(Refusal::NotYetValid);
+            return Err(TokenRefusal::NotYetValid);
         }
         // Okta has `cid` in its JWTs, and `client_id` in its answers to introspections.
         let client = provider.client_claim.as_deref();
@@ -137,9 +137,9 @@ impl Claims {
         self.get(name)?.as_str()
     }
 
-    fn required_text(&self, name: &str) -> Result<&str, Refusal> {
+    fn required_text(&self, name: &str) -> Result<&str, TokenRefusal> {
         self.text(name)
-            .ok_or_else(|| Refusal::Claim(name.to_owned()))
+            .ok_or_else(|| TokenRefusal::Claim(name.to_owned()))
     }
 
     /// The strings of a claim that is either a string or a list.
@@ -153,10 +153,10 @@ impl Claims {
     }
 
     /// A claim that holds seconds since 1970, which need not be whole.
-    fn time(&self, name: &str) -> Result<Duration, Refusal> {
+    fn time(&self, name: &str) -> Result<Duration, TokenRefusal> {
         let seconds = self.get(name).and_then(Value::as_f64);
         let time = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
-        time.ok_or_else(|| Refusal::Claim(name.to_owned()))
+        time.ok_or_else(|| TokenRefusal::Claim(name.to_owned()))
     }
 }
 
@@ -195,27 +195,27 @@ mod tests {
 
     #[test]
     fn each_claim_of_a_jwt_is_checked() {
-        let claim = |name: &str| Some(Refusal::Claim(name.to_owned()));
-        let not_access = || Some(Refusal::NotAnAccessToken);
+        let claim = |name: &str| Some(TokenRefusal::Claim(name.to_owned()));
+        let not_access = || Some(TokenRefusal::NotAnAccessToken);
         for (changes, expected) in [
             (json!({}), None),
-            (json!({"iss": "other"}), Some(Refusal::UnknownIssuer)),
+            (json!({"iss": "other"}), Some(TokenRefusal::UnknownIssuer)),
             (json!({"aud": ["other", "api"]}), None),
-            (json!({"aud": ["other", 1]}), Some(Refusal::Audience)),
-            (json!({"aud": "other api"}), Some(Refusal::Audience)),
-            (json!({"aud": null}), Some(Refusal::Audience)),
+            (json!({"aud": ["other", 1]}), Some(TokenRefusal::Audience)),
+            (json!({"aud": "other api"}), Some(TokenRefusal::Audience)),
+            (json!({"aud": null}), Some(TokenRefusal::Audience)),
             (json!({"exp": 990.5}), None),
-            (json!({"exp": 990}), Some(Refusal::Expired)),
-            (json!({"exp": -1}), Some(Refusal::Expired)),
+            (json!({"exp": 990}), Some(TokenRefusal::Expired)),
+            (json!({"exp": -1}), Some(TokenRefusal::Expired)),
             (json!({"exp": null}), claim("exp")),
             (json!({"exp": "2000"}), claim("exp")),
             (json!({"exp": 1e300}), claim("exp")),
             (json!({"nbf": 1010}), None),
-            (json!({"nbf": 1011}), Some(Refusal::NotYetValid)),
+            (json!({"nbf": 1011}), Some(TokenRefusal::NotYetValid)),
             (json!({"nbf": "5000"}), claim("nbf")),
             (json!({"client_id": null, "azp": "app"}), claim("client_id")),
             (json!({"sub": 7}), claim("sub")),
-            (json!({"cnf": {}}), Some(Refusal::SenderConstrained)),
+            (json!({"cnf": {}}), Some(TokenRefusal::SenderConstrained)),
             (json!({"typ": "Refresh"}), not_access()),
             (json!({"token_use": "id"}), not_access()),
             (json!({"at_hash": "x"}), not_access()),
@@ -236,11 +236,11 @@ mod tests {
         for (changes, expected) in [
             (json!({"iss": null, "exp": null}), None),
             (json!({"token_type": "Bearer"}), None),
-            (json!({"iss": "other"}), Some(Refusal::UnknownIssuer)),
-            (json!({"aud": null}), Some(Refusal::Audience)),
+            (json!({"iss": "other"}), Some(TokenRefusal::UnknownIssuer)),
+            (json!({"aud": null}), Some(TokenRefusal::Audience)),
             (
                 json!({"token_type": "refresh_token"}),
-                Some(Refusal::NotAnAccessToken),
+                Some(TokenRefusal::NotAnAccessToken),
             ),
         ] {
             let claims = Claims::of_introspection(values(&changes));

@@ -47,7 +47,7 @@ pub struct IntrospectionClient {
     pub host: String,
     /// The edge's client id at the provider.
     pub client_id: String,
-    client_secret: Option<Secret>,
+    client_secret: Option<SecretString>,
     /// A file with the client secret, in place of the secret itself.
     pub client_secret_file: Option<PathBuf>,
     /// If this is set, the provider is asked only about tokens that begin with it.
@@ -56,15 +56,15 @@ pub struct IntrospectionClient {
 
 /// A string that appears neither in `Debug` output nor in errors.
 #[derive(Clone, PartialEq, Eq)]
-struct Secret(String);
+struct SecretString(String);
 
-impl fmt::Debug for Secret {
+impl fmt::Debug for SecretString {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(..)")
     }
 }
 
-impl<'de> Deserialize<'de> for Secret {
+impl<'de> Deserialize<'de> for SecretString {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // serde's own message would quote the value.
         let wrong = |_| de::Error::custom("`client_secret` must be a string in quotes");
@@ -137,14 +137,14 @@ impl OAuthConfig {
     }
 }
 
-fn read_secret(path: &Path) -> io::Result<Secret> {
+fn read_secret(path: &Path) -> io::Result<SecretString> {
     let text = io::read_to_string(File::open(path)?.take(SECRET_BYTES_MAX as u64 + 1))?;
     let secret = text.trim_start_matches('\u{feff}').trim();
     if secret.lines().count() != 1 || text.len() > SECRET_BYTES_MAX {
         let problem = format!("it must hold one line of at most {SECRET_BYTES_MAX} bytes");
         return Err(io::Error::other(problem));
     }
-    Ok(Secret(secret.to_owned()))
+    Ok(SecretString(secret.to_owned()))
 }
 
 impl IntrospectionClient {
@@ -155,7 +155,7 @@ impl IntrospectionClient {
             provider: provider.to_owned(),
             host: host.to_owned(),
             client_id: client_id.to_owned(),
-            client_secret: Some(Secret(client_secret.to_owned())),
+            client_secret: Some(SecretString(client_secret.to_owned())),
             client_secret_file: None,
             token_prefix: None,
         }

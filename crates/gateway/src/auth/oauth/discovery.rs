@@ -1,7 +1,7 @@
 //! Finds a provider's JWKS, by OpenID Connect discovery or RFC 8414, and fetches it.
 
 use super::fetch::{self, Fetcher};
-use super::jwks::{self, SigningKey};
+use super::jwks::{self, ProviderKey};
 use http::Uri;
 use tollgate_core::model::identity::IdentityProvider;
 
@@ -9,7 +9,7 @@ use tollgate_core::model::identity::IdentityProvider;
 pub(super) async fn signing_keys(
     fetcher: &Fetcher,
     provider: &IdentityProvider,
-) -> Result<Vec<SigningKey>, String> {
+) -> Result<Vec<ProviderKey>, String> {
     let url = match &provider.jwks_url {
         Some(url) => fetch::parse_url(url)?,
         None => jwks_url(fetcher, &provider.issuer).await?,

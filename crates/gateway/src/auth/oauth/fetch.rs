@@ -3,7 +3,7 @@
 //! Errors are messages for the log. They name the URL, and never quote a request or a response body.
 
 use crate::guard::SettingError;
-use crate::http_client::{self, Client};
+use crate::http_client::{self, ProviderClient};
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
@@ -34,7 +34,7 @@ const USER_AGENT: &str = concat!("tollgate/", env!("CARGO_PKG_VERSION"));
 pub(super) struct Fetcher {
     private_roots: Option<RootCertStore>,
     /// It is built on first use, because reading the system's CAs takes a while.
-    client: OnceLock<Result<Client<Full<Bytes>>, rustls::Error>>,
+    client: OnceLock<Result<ProviderClient<Full<Bytes>>, rustls::Error>>,
 }
 
 impl Fetcher {

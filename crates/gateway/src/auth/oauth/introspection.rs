@@ -4,7 +4,7 @@
 //! task goes on if they give up, so a slow answer is still cached.
 
 use super::{
-    Cache, Claims, Digest, OAuthConfig, Proof, Provider, Refusal, Shared, WAIT_MAX, fetch,
+    Cache, Claims, Digest, OAuthConfig, OAuthShared, Proof, Provider, TokenRefusal, WAIT_MAX, fetch,
 };
 use crate::rare_warning::RareWarning;
 use base64::Engine;
@@ -33,19 +33,19 @@ const UNANSWERED_TTL: Duration = Duration::from_secs(1);
 /// The memory for refused tokens. They have their own cache, so that they cannot displace valid ones.
 const REFUSED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-type Answer = Result<Identity, Refusal>;
+type IntrospectionAnswer = Result<Identity, TokenRefusal>;
 /// An answer that is on its way, and the time until which requests wait for it.
-type Pending = (watch::Receiver<Option<Answer>>, Instant);
+type PendingAnswer = (watch::Receiver<Option<IntrospectionAnswer>>, Instant);
 
 /// A provider's introspection endpoint, with this edge's credentials for it.
-pub(super) struct Endpoint {
+pub(super) struct IntrospectionEndpoint {
     url: Uri,
     authorization: HeaderValue,
     token_prefix: String,
     running: Semaphore,
 }
 
-impl Endpoint {
+impl IntrospectionEndpoint {
     /// The endpoint of a provider, if it has one. An error says why this edge cannot use it.
     pub(super) fn of(
         provider: &IdentityProvider,
@@ -85,7 +85,7 @@ impl Endpoint {
     }
 
     /// The claims of the token in `form`, or `None` if it is not active.
-    async fn ask(&self, shared: &Shared, form: Bytes) -> Result<Option<Claims>, String> {
+    async fn ask(&self, shared: &OAuthShared, form: Bytes) -> Result<Option<Claims>, String> {
         let turn = timeout(fetch::DEADLINE, self.running.acquire()).await;
         let _turn = turn.map_err(|_| format!("{} answers too slowly", self.url))?;
         let answer = shared.fetcher.post(&self.url, &self.authorization, form);
@@ -104,7 +104,7 @@ fn form_encode(text: &str) -> String {
 
 /// What an [`Introspector`] remembers of a token that is not known to be active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum History {
+pub(super) enum TokenHistory {
     Unseen,
     /// It is being introspected or has just been refused, so asking about it takes no request.
     Current,
@@ -133,15 +133,15 @@ impl Stake {
 
 /// Introspects tokens, and remembers those that were refused.
 pub(super) struct Introspector {
-    shared: Arc<Shared>,
-    pending: Mutex<HashMap<Digest, Pending>>,
+    shared: Arc<OAuthShared>,
+    pending: Mutex<HashMap<Digest, PendingAnswer>>,
     /// Each refusal with the time until which it is repeated.
-    refused: Cache<(Refusal, Instant)>,
+    refused: Cache<(TokenRefusal, Instant)>,
     warning: RareWarning,
 }
 
 impl Introspector {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(shared: Arc<OAuthShared>) -> Self {
         Self {
             shared,
             pending: Mutex::default(),
@@ -150,14 +150,14 @@ impl Introspector {
         }
     }
 
-    pub(super) fn history(&self, digest: &Digest) -> History {
+    pub(super) fn history(&self, digest: &Digest) -> TokenHistory {
         if self.pending().contains_key(digest) {
-            return History::Current;
+            return TokenHistory::Current;
         }
         match self.refused.get(digest) {
-            None => History::Unseen,
-            Some((_, until)) if Instant::now() < until => History::Current,
-            Some(_) => History::Outdated,
+            None => TokenHistory::Unseen,
+            Some((_, until)) if Instant::now() < until => TokenHistory::Current,
+            Some(_) => TokenHistory::Outdated,
         }
     }
 
@@ -168,7 +168,7 @@ impl Introspector {
         token: &str,
         digest: Digest,
         stake: Option<Stake>,
-    ) -> Answer {
+    ) -> IntrospectionAnswer {
         wait(self.start(providers, token, digest, PENDING_MAX, stake)?).await
     }
 
@@ -178,7 +178,7 @@ impl Introspector {
         provider: Arc<Provider>,
         token: &str,
         digest: Digest,
-    ) -> Answer {
+    ) -> IntrospectionAnswer {
         wait(self.start(vec![provider], token, digest, 2 * PENDING_MAX, None)?).await
     }
 
@@ -190,7 +190,7 @@ impl Introspector {
         digest: Digest,
         pending_max: usize,
         stake: Option<Stake>,
-    ) -> Result<Pending, Refusal> {
+    ) -> Result<PendingAnswer, TokenRefusal> {
         let (mut pending, now) = (self.pending(), Instant::now());
         if let Some(running) = pending.get(&digest) {
             return Ok(running.clone());
@@ -200,7 +200,7 @@ impl Introspector {
             return Err(refusal);
         }
         if pending.len() >= pending_max {
-            return Err(Refusal::Unavailable);
+            return Err(TokenRefusal::Unavailable);
         }
         let (sender, receiver) = watch::channel(None);
         let started = (receiver, now + WAIT_MAX);
@@ -214,7 +214,11 @@ impl Introspector {
                 this.remember(digest, refusal.clone());
             }
             if let Some(stake) = stake {
-                stake.settle(answer.as_ref().is_err_and(|it| *it != Refusal::Unavailable));
+                stake.settle(
+                    answer
+                        .as_ref()
+                        .is_err_and(|it| *it != TokenRefusal::Unavailable),
+                );
             }
             this.pending().remove(&digest);
             sender.send_replace(Some(answer));
@@ -228,8 +232,8 @@ impl Introspector {
         providers: &[Arc<Provider>],
         form: Bytes,
         digest: Digest,
-    ) -> Answer {
-        let (shared, mut refusal) = (&self.shared, Refusal::Inactive);
+    ) -> IntrospectionAnswer {
+        let (shared, mut refusal) = (&self.shared, TokenRefusal::Inactive);
         for provider in providers {
             let Some(endpoint) = &provider.introspection else {
                 continue;
@@ -245,7 +249,7 @@ impl Introspector {
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    refusal = Refusal::Unavailable;
+                    refusal = TokenRefusal::Unavailable;
                     if self.warning.is_due() {
                         let provider = provider.record.id.as_str();
                         tracing::warn!(provider, "cannot introspect a token: {error}");
@@ -256,8 +260,8 @@ impl Introspector {
         Err(refusal)
     }
 
-    fn remember(&self, digest: Digest, refusal: Refusal) {
-        let ttl = if refusal == Refusal::Unavailable {
+    fn remember(&self, digest: Digest, refusal: TokenRefusal) {
+        let ttl = if refusal == TokenRefusal::Unavailable {
             UNANSWERED_TTL
         } else {
             self.shared.verified.remove(&digest);
@@ -267,15 +271,15 @@ impl Introspector {
             .insert(digest, (refusal, Instant::now() + ttl), 0);
     }
 
-    fn pending(&self) -> MutexGuard<'_, HashMap<Digest, Pending>> {
+    fn pending(&self) -> MutexGuard<'_, HashMap<Digest, PendingAnswer>> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-async fn wait((mut answer, deadline): Pending) -> Answer {
+async fn wait((mut answer, deadline): PendingAnswer) -> IntrospectionAnswer {
     let answered = timeout_at(deadline, answer.wait_for(Option::is_some)).await;
     let answer = answered.ok().and_then(|answer| answer.ok()?.clone());
-    answer.unwrap_or(Err(Refusal::Unavailable))
+    answer.unwrap_or(Err(TokenRefusal::Unavailable))
 }
 
 #[cfg(test)]
@@ -315,7 +319,7 @@ mod tests {
                 ..record()
             });
         }
-        let shared = Shared::new(config, Fetcher::default());
+        let shared = OAuthShared::new(config, Fetcher::default());
         let providers = Providers::default().updated(Arc::new(accepted), &shared);
         (Arc::new(Introspector::new(shared)), providers, requests)
     }
@@ -328,7 +332,7 @@ mod tests {
             introspector.start(candidates, token, digest, PENDING_MAX, None)
         };
         let history = || introspector.history(&Digest::of("c1"));
-        assert_eq!(history(), History::Unseen);
+        assert_eq!(history(), TokenHistory::Unseen);
         for (token, user) in [("a+1", Some("ada")), ("b1", Some("ada")), ("c1", None)] {
             // This test has one thread, so the task cannot finish between these calls.
             let waiting: Vec<_> = (0..10).map(|_| start(token).unwrap().0).collect();
@@ -339,10 +343,10 @@ mod tests {
             }
         }
         tokio::time::pause();
-        assert_eq!(start("c1").err(), Some(Refusal::Inactive));
-        assert_eq!(history(), History::Current);
+        assert_eq!(start("c1").err(), Some(TokenRefusal::Inactive));
+        assert_eq!(history(), TokenHistory::Current);
         tokio::time::advance(REFUSED_TTL).await;
-        assert_eq!(history(), History::Outdated);
+        assert_eq!(history(), TokenHistory::Outdated);
         let expected = [("a", "a%2B1"), ("b", "b1"), ("b", "c1")].map(|(id, token)| {
             let form = format!("token={token}&token_type_hint=access_token");
             (id.to_owned(), form)
@@ -359,7 +363,7 @@ mod tests {
             started.err()
         };
         assert_eq!(start("1", 1), None);
-        assert_eq!(start("2", 1), Some(Refusal::Unavailable));
+        assert_eq!(start("2", 1), Some(TokenRefusal::Unavailable));
         assert_eq!(start("1", 1), None, "it joins the running task");
         assert_eq!(start("2", 2), None);
     }

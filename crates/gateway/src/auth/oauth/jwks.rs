@@ -1,4 +1,4 @@
-//! [`SigningKey`]: the public keys in a provider's JWKS, and the verification of signatures.
+//! [`ProviderKey`]: the public keys in a provider's JWKS, and the verification of signatures.
 //!
 //! `jsonwebtoken` reads the keys and `ring` verifies with them. `jsonwebtoken` could only use `ring`
 //! through a setting for the whole process, which belongs to the application that embeds this crate.
@@ -16,7 +16,7 @@ const KEYS_MAX: usize = 256;
 const MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 
 /// A public key with which a provider signs tokens.
-pub(super) struct SigningKey {
+pub(super) struct ProviderKey {
     pub(super) id: Option<String>,
     /// The only algorithm that the key may be used with, if the provider names one.
     algorithm: Option<Algorithm>,
@@ -34,10 +34,10 @@ enum Material {
 }
 
 /// The usable keys of a JWKS. Shared secrets, encryption keys, weak keys and unknown kinds are skipped.
-pub(super) fn parse(document: &Value) -> Result<Vec<SigningKey>, String> {
+pub(super) fn parse(document: &Value) -> Result<Vec<ProviderKey>, String> {
     let keys = document["keys"].as_array();
     let keys = keys.ok_or("the JWKS has no list of `keys`")?;
-    let usable = keys.iter().filter_map(SigningKey::parse);
+    let usable = keys.iter().filter_map(ProviderKey::parse);
     let usable: Vec<_> = usable.take(KEYS_MAX + 1).collect();
     if usable.len() > KEYS_MAX {
         return Err(format!("the JWKS has more than {KEYS_MAX} keys"));
@@ -45,7 +45,7 @@ pub(super) fn parse(document: &Value) -> Result<Vec<SigningKey>, String> {
     Ok(usable)
 }
 
-impl SigningKey {
+impl ProviderKey {
     fn parse(key: &Value) -> Option<Self> {
         let jwk = Jwk::deserialize(key).ok()?;
         let common = &jwk.common;

@@ -2,8 +2,8 @@
 //!
 //! Keys come only from the provider's JWKS. The headers `jku`, `jwk`, `x5u` and `x5c` are ignored.
 
-use super::jwks::SigningKey;
-use super::{Claims, Provider, Refusal};
+use super::jwks::ProviderKey;
+use super::{Claims, Provider, TokenRefusal};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
@@ -29,36 +29,39 @@ impl<'t> Jwt<'t> {
     }
 
     /// Verifies the signature, and returns the key that made it.
-    pub(super) async fn verify(&self, provider: &Provider) -> Result<Arc<SigningKey>, Refusal> {
+    pub(super) async fn verify(
+        &self,
+        provider: &Provider,
+    ) -> Result<Arc<ProviderKey>, TokenRefusal> {
         let header = self.header(&provider.record)?;
         let known = self.signer(&header, &provider.keys.known());
-        if !matches!(known, Err(Refusal::UnknownKey)) {
+        if !matches!(known, Err(TokenRefusal::UnknownKey)) {
             return known;
         }
         self.signer(&header, &provider.keys.refreshed().await?)
     }
 
-    fn header(&self, provider: &IdentityProvider) -> Result<Header, Refusal> {
+    fn header(&self, provider: &IdentityProvider) -> Result<Header, TokenRefusal> {
         // `alg: none` fails here, because the library has no name for it.
         let header =
             jsonwebtoken::decode_header(self.token).map_err(|error| match error.kind() {
-                ErrorKind::Json(error) if error.is_data() => Refusal::Algorithm,
-                _ => Refusal::Malformed,
+                ErrorKind::Json(error) if error.is_data() => TokenRefusal::Algorithm,
+                _ => TokenRefusal::Malformed,
             })?;
         let is_named = |name: &str| name.parse::<Algorithm>().is_ok_and(|it| it == header.alg);
         let allowed = &provider.algorithms;
         if !JWT_ALGORITHMS.into_iter().any(is_named)
             || !(allowed.is_empty() || allowed.iter().any(|name| is_named(name)))
         {
-            return Err(Refusal::Algorithm);
+            return Err(TokenRefusal::Algorithm);
         }
         if header.crit.is_some() {
-            return Err(Refusal::Malformed);
+            return Err(TokenRefusal::Malformed);
         }
         // Most providers send `JWT` or no type. Other kinds of token have types such as `logout+jwt`.
         let typ = header.typ.as_deref().unwrap_or("").to_ascii_lowercase();
         if typ.ends_with("+jwt") && typ.trim_start_matches("application/") != "at+jwt" {
-            return Err(Refusal::NotAnAccessToken);
+            return Err(TokenRefusal::NotAnAccessToken);
         }
         Ok(header)
     }
@@ -67,12 +70,12 @@ impl<'t> Jwt<'t> {
     fn signer(
         &self,
         header: &Header,
-        keys: &[Arc<SigningKey>],
-    ) -> Result<Arc<SigningKey>, Refusal> {
-        let (message, signature) = self.token.rsplit_once('.').ok_or(Refusal::Malformed)?;
+        keys: &[Arc<ProviderKey>],
+    ) -> Result<Arc<ProviderKey>, TokenRefusal> {
+        let (message, signature) = self.token.rsplit_once('.').ok_or(TokenRefusal::Malformed)?;
         let signature = URL_SAFE_NO_PAD.decode(signature);
-        let signature = signature.map_err(|_| Refusal::Malformed)?;
-        let is_named = |key: &&Arc<SigningKey>| header.kid.is_some() && key.id == header.kid;
+        let signature = signature.map_err(|_| TokenRefusal::Malformed)?;
+        let is_named = |key: &&Arc<ProviderKey>| header.kid.is_some() && key.id == header.kid;
         let signer = keys
             .iter()
             .filter(|key| (header.kid.is_none() || is_named(key)) && key.suits(header.alg))
@@ -80,8 +83,8 @@ impl<'t> Jwt<'t> {
             .find(|key| key.verifies(header.alg, message.as_bytes(), &signature));
         match signer {
             Some(key) => Ok(key.clone()),
-            None if keys.iter().any(|key| is_named(&key)) => Err(Refusal::Signature),
-            None => Err(Refusal::UnknownKey),
+            None if keys.iter().any(|key| is_named(&key)) => Err(TokenRefusal::Signature),
+            None => Err(TokenRefusal::UnknownKey),
         }
     }
 }
@@ -96,7 +99,7 @@ mod tests {
     use serde_json::{Value, json};
 
     /// Verifies a token with the keys 1 and 2. Returns `None` if it is no JWT.
-    fn verify(token: &str, provider: &IdentityProvider) -> Option<Result<(), Refusal>> {
+    fn verify(token: &str, provider: &IdentityProvider) -> Option<Result<(), TokenRefusal>> {
         let document = json!({"keys": [Signer::new(1).jwk(), Signer::new(2).jwk()]});
         let keys = jwks::parse(&document).unwrap().into_iter().map(Arc::new);
         let jwt = Jwt::parse(token)?;
@@ -119,32 +122,32 @@ mod tests {
                 json!({"alg": "EdDSA", "typ": "application/AT+JWT"}),
                 None,
             ),
-            (1, json!({"alg": "none"}), Some(Refusal::Algorithm)),
-            (1, json!({"alg": "HS256"}), Some(Refusal::Algorithm)),
+            (1, json!({"alg": "none"}), Some(TokenRefusal::Algorithm)),
+            (1, json!({"alg": "HS256"}), Some(TokenRefusal::Algorithm)),
             (
                 1,
                 json!({"alg": "RS256", "kid": "key-1"}),
-                Some(Refusal::Signature),
+                Some(TokenRefusal::Signature),
             ),
             (
                 1,
                 json!({"alg": "EdDSA", "kid": "key-2"}),
-                Some(Refusal::Signature),
+                Some(TokenRefusal::Signature),
             ),
             (
                 3,
                 json!({"alg": "EdDSA", "kid": "key-3", "jwk": own_key}),
-                Some(Refusal::UnknownKey),
+                Some(TokenRefusal::UnknownKey),
             ),
             (
                 1,
                 json!({"alg": "EdDSA", "crit": ["exp"]}),
-                Some(Refusal::Malformed),
+                Some(TokenRefusal::Malformed),
             ),
             (
                 1,
                 json!({"alg": "EdDSA", "typ": "logout+jwt"}),
-                Some(Refusal::NotAnAccessToken),
+                Some(TokenRefusal::NotAnAccessToken),
             ),
         ] {
             let found = verify(&token(signer, &header), &record()).unwrap();
@@ -153,7 +156,7 @@ mod tests {
         let mut only_rsa = record();
         only_rsa.algorithms = vec!["RS256".to_owned()];
         let found = verify(&token(1, &json!({"alg": "EdDSA"})), &only_rsa);
-        assert_eq!(found, Some(Err(Refusal::Algorithm)));
+        assert_eq!(found, Some(Err(TokenRefusal::Algorithm)));
     }
 
     proptest! {

@@ -3,8 +3,8 @@
 //! One task makes all fetches for a provider, so there is never more than one at a time. It starts
 //! when the first JWT of that provider arrives, and ends when the store is dropped.
 
-use super::jwks::SigningKey;
-use super::{Refusal, Shared, WAIT_MAX, discovery};
+use super::jwks::ProviderKey;
+use super::{OAuthShared, TokenRefusal, WAIT_MAX, discovery};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -15,20 +15,20 @@ use tollgate_core::model::identity::IdentityProvider;
 /// The shortest time between fetches that tokens with an unknown key can cause.
 const DEMAND_INTERVAL: Duration = Duration::from_secs(5);
 
-type Keys = Arc<[Arc<SigningKey>]>;
+type ProviderKeys = Arc<[Arc<ProviderKey>]>;
 
 /// The signing keys of one provider.
 pub(super) struct KeyStore {
     provider: IdentityProvider,
-    shared: Arc<Shared>,
-    state: watch::Sender<State>,
+    shared: Arc<OAuthShared>,
+    state: watch::Sender<KeyStoreState>,
     task: OnceLock<AbortHandle>,
 }
 
 #[derive(Default)]
-struct State {
+struct KeyStoreState {
     /// The keys of the last fetch that succeeded.
-    keys: Keys,
+    keys: ProviderKeys,
     has_failed: bool,
     /// When the fetch that is running was asked for.
     fetching_since: Option<Instant>,
@@ -37,7 +37,7 @@ struct State {
 }
 
 impl KeyStore {
-    pub(super) fn new(provider: IdentityProvider, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(provider: IdentityProvider, shared: Arc<OAuthShared>) -> Self {
         Self {
             provider,
             shared,
@@ -52,14 +52,14 @@ impl KeyStore {
         own.id == provider.id && own.issuer == provider.issuer && own.jwks_url == provider.jwks_url
     }
 
-    pub(super) fn known(&self) -> Keys {
+    pub(super) fn known(&self) -> ProviderKeys {
         self.state.borrow().keys.clone()
     }
 
     /// Fetches the keys unless that was done a moment ago, and returns them.
     ///
     /// Fails if the provider does not answer, because a token's key may then be genuine but new.
-    pub(super) async fn refreshed(&self) -> Result<Keys, Refusal> {
+    pub(super) async fn refreshed(&self) -> Result<ProviderKeys, TokenRefusal> {
         let now = Instant::now();
         self.state.send_if_modified(|state| {
             let is_due = state.fetching_since.is_none()
@@ -78,12 +78,12 @@ impl KeyStore {
         if let Some(since) = since {
             let ended = changes.wait_for(|state| state.fetching_since != Some(since));
             if timeout_at(since + WAIT_MAX, ended).await.is_err() {
-                return Err(Refusal::Unavailable);
+                return Err(TokenRefusal::Unavailable);
             }
         }
         let state = self.state.borrow();
         if state.has_failed || state.keys.is_empty() {
-            return Err(Refusal::Unavailable);
+            return Err(TokenRefusal::Unavailable);
         }
         Ok(state.keys.clone())
     }
@@ -98,7 +98,11 @@ impl Drop for KeyStore {
 }
 
 /// Fetches the keys whenever a request asks for it, and at least once in each `jwks_refresh`.
-async fn keep_fresh(provider: IdentityProvider, shared: Arc<Shared>, state: watch::Sender<State>) {
+async fn keep_fresh(
+    provider: IdentityProvider,
+    shared: Arc<OAuthShared>,
+    state: watch::Sender<KeyStoreState>,
+) {
     let (mut changes, period) = (state.subscribe(), shared.config.jwks_refresh);
     loop {
         let demanded = changes.wait_for(|state| state.fetching_since.is_some());
@@ -123,9 +127,9 @@ async fn keep_fresh(provider: IdentityProvider, shared: Arc<Shared>, state: watc
     }
 }
 
-impl State {
+impl KeyStoreState {
     /// Records the end of a fetch, which has failed if `fetched` is `None`.
-    fn finish(&mut self, fetched: Option<Vec<SigningKey>>, is_demanded: bool) {
+    fn finish(&mut self, fetched: Option<Vec<ProviderKey>>, is_demanded: bool) {
         let had_keys = !self.keys.is_empty();
         self.fetching_since = None;
         self.has_failed = fetched.is_none();
@@ -140,7 +144,7 @@ impl State {
     }
 
     /// Keeps the keys that are unchanged, so that their tokens stay cached, and withdraws the others.
-    fn replace_keys(&mut self, fetched: Vec<SigningKey>) {
+    fn replace_keys(&mut self, fetched: Vec<ProviderKey>) {
         for known in self.keys.iter() {
             if !fetched.iter().any(|key| key.is_same_as(known)) {
                 known.withdraw();
@@ -163,14 +167,14 @@ mod tests {
     use axum::routing::get;
     use serde_json::json;
 
-    fn keys(numbers: &[u8]) -> Option<Vec<SigningKey>> {
+    fn keys(numbers: &[u8]) -> Option<Vec<ProviderKey>> {
         let keys: Vec<_> = numbers.iter().map(|it| Signer::new(*it).jwk()).collect();
         jwks::parse(&json!({ "keys": keys })).ok()
     }
 
     #[test]
     fn a_key_is_withdrawn_only_by_a_jwks_that_lacks_it() {
-        let mut state = State::default();
+        let mut state = KeyStoreState::default();
         state.finish(keys(&[1, 2]), true);
         let first = state.keys.clone();
         state.finish(keys(&[2, 3]), false);
@@ -193,7 +197,10 @@ mod tests {
         let store = KeyStore::new(provider, shared());
         let start = Instant::now();
         for _ in 0..100 {
-            assert_eq!(store.refreshed().await.err(), Some(Refusal::Unavailable));
+            assert_eq!(
+                store.refreshed().await.err(),
+                Some(TokenRefusal::Unavailable)
+            );
         }
         // The clock is paused, so this is the sum of the timeouts that were waited for.
         assert!(start.elapsed() < 2 * WAIT_MAX);

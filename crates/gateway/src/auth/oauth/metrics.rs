@@ -1,12 +1,12 @@
-//! [`Metrics`]: counts tokens and the requests made to identity providers.
+//! [`OAuthMetrics`]: counts tokens and the requests made to identity providers.
 
-use super::Refusal;
+use super::TokenRefusal;
 use tollgate_edge::{Identity, Reason};
-use tollgate_http::metrics::{Counter, Page};
+use tollgate_http::metrics::{Counter, MetricsPage};
 
 /// The counters behind `tollgate_oauth_tokens_total` and `tollgate_oauth_fetches_total`.
 #[derive(Default)]
-pub(super) struct Metrics {
+pub(super) struct OAuthMetrics {
     cached: Counter,
     verified: Counter,
     expired: Counter,
@@ -30,7 +30,7 @@ impl Fetches {
     }
 }
 
-impl Metrics {
+impl OAuthMetrics {
     /// Counts a token that was accepted from the cache, and passes its identity on.
     pub(super) fn count_cached(&self, identity: Identity) -> Identity {
         self.cached.inc();
@@ -38,8 +38,8 @@ impl Metrics {
     }
 
     /// Counts any other token, and returns the identity to give to the edge.
-    pub(super) fn count(&self, verified: Result<Identity, Refusal>) -> Identity {
-        let counter = match verified.as_ref().map_err(Refusal::reason) {
+    pub(super) fn count(&self, verified: Result<Identity, TokenRefusal>) -> Identity {
+        let counter = match verified.as_ref().map_err(TokenRefusal::reason) {
             Ok(_) => &self.verified,
             Err(Reason::CredentialExpired) => &self.expired,
             Err(Reason::RateLimited) => &self.throttled,
@@ -50,7 +50,7 @@ impl Metrics {
         verified.unwrap_or_else(|refusal| Identity::rejected(refusal.reason(), refusal.to_string()))
     }
 
-    pub(super) fn write(&self, page: &mut Page) {
+    pub(super) fn write(&self, page: &mut MetricsPage) {
         let tokens = [
             ("cached", &self.cached),
             ("verified", &self.verified),

@@ -23,20 +23,20 @@ pub use config::{IntrospectionClient, OAuthConfig};
 
 use crate::guard::SettingError;
 use arc_swap::ArcSwap;
-use cache::{Cache, Digest, Proof, Verified};
+use cache::{Cache, Digest, Proof, VerifiedToken};
 use claims::Claims;
 use fetch::Fetcher;
-use introspection::{History, Introspector, Stake};
+use introspection::{Introspector, Stake, TokenHistory};
 use jwt::Jwt;
-use metrics::Metrics;
+use metrics::OAuthMetrics;
 use providers::{Provider, Providers};
-use refusal::Refusal;
+use refusal::TokenRefusal;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tollgate_core::model::identity::IMPORTED_KEY_BYTES_MAX;
 use tollgate_edge::{Edge, Identity, Reason};
-use tollgate_http::metrics::Page;
+use tollgate_http::metrics::MetricsPage;
 
 /// The longest access token, in bytes.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
@@ -47,19 +47,19 @@ const VERIFIED_BYTES_MAX: usize = 128 * 1024 * 1024;
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// What requests and the tasks that talk to providers share.
-struct Shared {
+struct OAuthShared {
     config: OAuthConfig,
     fetcher: Fetcher,
-    metrics: Metrics,
-    verified: Cache<Arc<Verified>>,
+    metrics: OAuthMetrics,
+    verified: Cache<Arc<VerifiedToken>>,
 }
 
-impl Shared {
+impl OAuthShared {
     fn new(config: OAuthConfig, fetcher: Fetcher) -> Arc<Self> {
         Arc::new(Self {
             config,
             fetcher,
-            metrics: Metrics::default(),
+            metrics: OAuthMetrics::default(),
             verified: Cache::new(VERIFIED_BYTES_MAX),
         })
     }
@@ -71,10 +71,10 @@ impl Shared {
         provider: &Provider,
         claims: &Claims,
         proof: Proof,
-    ) -> Result<Identity, Refusal> {
+    ) -> Result<Identity, TokenRefusal> {
         let grant = claims.grant(&provider.record, unix_time(), self.config.clock_leeway)?;
         let identity = grant.identity(&provider.record);
-        let verified = Verified {
+        let verified = VerifiedToken {
             identity: identity.clone(),
             provider: provider.serial,
             valid_until: grant.valid_until,
@@ -88,7 +88,7 @@ impl Shared {
 
 /// Verifies the access tokens of the catalog's identity providers.
 pub(crate) struct Tokens {
-    shared: Arc<Shared>,
+    shared: Arc<OAuthShared>,
     providers: ArcSwap<Providers>,
     /// Held while `providers` is brought up to date with the catalog.
     updating: tokio::sync::Mutex<()>,
@@ -97,7 +97,7 @@ pub(crate) struct Tokens {
 
 impl Default for Tokens {
     fn default() -> Self {
-        Self::of(Shared::new(OAuthConfig::default(), Fetcher::default()))
+        Self::of(OAuthShared::new(OAuthConfig::default(), Fetcher::default()))
     }
 }
 
@@ -106,10 +106,10 @@ impl Tokens {
     pub(super) fn new(config: &OAuthConfig) -> Result<Self, SettingError> {
         config.validate()?;
         let fetcher = Fetcher::new(config.ca.as_deref())?;
-        Ok(Self::of(Shared::new(config.with_secrets()?, fetcher)))
+        Ok(Self::of(OAuthShared::new(config.with_secrets()?, fetcher)))
     }
 
-    fn of(shared: Arc<Shared>) -> Self {
+    fn of(shared: Arc<OAuthShared>) -> Self {
         Self {
             introspector: Arc::new(Introspector::new(shared.clone())),
             shared,
@@ -133,7 +133,7 @@ impl Tokens {
         }
         let metrics = &self.shared.metrics;
         if credential.len() > TOKEN_BYTES_MAX {
-            return Some(metrics.count(Err(Refusal::TooLong)));
+            return Some(metrics.count(Err(TokenRefusal::TooLong)));
         }
         let digest = Digest::of(credential);
         let cached = self.shared.verified.get(&digest);
@@ -142,7 +142,7 @@ impl Tokens {
         if let Some((provider, token)) = cached {
             match (token.proof.holds(), &token.proof) {
                 (true, _) if unix_time() >= token.valid_until => {
-                    return Some(metrics.count(Err(Refusal::Expired)));
+                    return Some(metrics.count(Err(TokenRefusal::Expired)));
                 }
                 (true, _) => return Some(metrics.count_cached(token.identity.clone())),
                 (false, Proof::Introspection { .. }) => introspected_by = Some(provider.clone()),
@@ -170,7 +170,7 @@ impl Tokens {
         credential: &str,
         digest: Digest,
         source: Option<IpAddr>,
-    ) -> Option<Result<Identity, Refusal>> {
+    ) -> Option<Result<Identity, TokenRefusal>> {
         let jwt = Jwt::parse(credential);
         if let Some(jwt) = &jwt
             && let Some(provider) = providers.issuer_of(&jwt.claims)
@@ -192,19 +192,19 @@ impl Tokens {
             match edge.knows_key(credential, source).await {
                 Ok(false) => {}
                 Ok(true) => return None,
-                Err(reason) => return Some(Err(Refusal::of_lookup(reason))),
+                Err(reason) => return Some(Err(TokenRefusal::of_lookup(reason))),
             }
         }
         if jwt.is_some() {
-            return Some(Err(Refusal::UnknownIssuer));
+            return Some(Err(TokenRefusal::UnknownIssuer));
         }
         // A token is one guess, so its first lookup as a key pays for its introspection too.
         let stake = match self.introspector.history(&digest) {
-            History::Current => None,
-            History::Unseen if is_looked_up => Some(Stake::Counted(edge.clone(), source)),
-            History::Unseen | History::Outdated => match edge.count_guess(source).await {
+            TokenHistory::Current => None,
+            TokenHistory::Unseen if is_looked_up => Some(Stake::Counted(edge.clone(), source)),
+            TokenHistory::Unseen | TokenHistory::Outdated => match edge.count_guess(source).await {
                 Ok(guess) => Some(Stake::Open(guess)),
-                Err(reason) => return Some(Err(Refusal::of_lookup(reason))),
+                Err(reason) => return Some(Err(TokenRefusal::of_lookup(reason))),
             },
         };
         let introspector = &self.introspector;
@@ -232,7 +232,7 @@ impl Tokens {
     }
 
     /// Adds the metrics about tokens, unless the catalog has no identity provider.
-    pub(crate) fn write_metrics(&self, page: &mut Page) {
+    pub(crate) fn write_metrics(&self, page: &mut MetricsPage) {
         if !self.providers.load().is_empty() {
             self.shared.metrics.write(page);
         }

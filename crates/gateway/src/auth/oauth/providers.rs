@@ -1,8 +1,8 @@
 //! [`Providers`]: the catalog's identity providers, with what the edge keeps about each.
 
-use super::introspection::Endpoint;
+use super::introspection::IntrospectionEndpoint;
 use super::key_store::KeyStore;
-use super::{Claims, Shared};
+use super::{Claims, OAuthShared};
 use std::sync::Arc;
 use tollgate_core::model::identity::{AcceptedCredentials, IdentityProvider};
 
@@ -12,7 +12,7 @@ pub(super) struct Provider {
     /// A provider gets a new number whenever its record changes, which ends its cached tokens.
     pub(super) serial: u64,
     pub(super) keys: Arc<KeyStore>,
-    pub(super) introspection: Option<Endpoint>,
+    pub(super) introspection: Option<IntrospectionEndpoint>,
 }
 
 /// The identity providers at one revision of the catalog.
@@ -25,7 +25,11 @@ pub(super) struct Providers {
 
 impl Providers {
     /// The providers of `accepted`. Those that have not changed keep their keys and their tokens.
-    pub(super) fn updated(&self, accepted: Arc<AcceptedCredentials>, shared: &Arc<Shared>) -> Self {
+    pub(super) fn updated(
+        &self,
+        accepted: Arc<AcceptedCredentials>,
+        shared: &Arc<OAuthShared>,
+    ) -> Self {
         let mut last_serial = self.last_serial;
         let provider = |record: &IdentityProvider| {
             if let Some(same) = self.all.iter().find(|known| known.record == *record) {
@@ -35,11 +39,12 @@ impl Providers {
                 Some(known) => known.keys.clone(),
                 None => Arc::new(KeyStore::new(record.clone(), shared.clone())),
             };
-            let introspection = Endpoint::of(record, &shared.config).unwrap_or_else(|problem| {
-                let provider = record.id.as_str();
-                tracing::warn!(provider, "opaque tokens are not introspected: {problem}");
-                None
-            });
+            let introspection =
+                IntrospectionEndpoint::of(record, &shared.config).unwrap_or_else(|problem| {
+                    let provider = record.id.as_str();
+                    tracing::warn!(provider, "opaque tokens are not introspected: {problem}");
+                    None
+                });
             last_serial += 1;
             Arc::new(Provider {
                 record: record.clone(),

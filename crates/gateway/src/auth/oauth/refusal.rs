@@ -1,11 +1,11 @@
-//! [`Refusal`]: why a token is not accepted, and what its sender is told.
+//! [`TokenRefusal`]: why a token is not accepted, and what its sender is told.
 
 use super::TOKEN_BYTES_MAX;
 use tollgate_edge::Reason;
 
 /// Why a token is not accepted. The messages go to the API's customer, and never quote the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum TokenRefusal {
     #[error("The access token is longer than {TOKEN_BYTES_MAX} bytes.")]
     TooLong,
     #[error("The access token's header or signature is malformed, or uses an unknown extension.")]
@@ -43,7 +43,7 @@ pub(super) enum Refusal {
     Unavailable,
 }
 
-impl Refusal {
+impl TokenRefusal {
     /// The refusal for a credential that the edge could not, or would not, look up.
     pub(super) fn of_lookup(reason: Reason) -> Self {
         match reason {

@@ -5,7 +5,7 @@
     reason = "a test that cannot go on fails by panicking"
 )]
 
-use super::{Fetcher, OAuthConfig, Shared};
+use super::{Fetcher, OAuthConfig, OAuthShared};
 use axum::Router;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -21,8 +21,8 @@ pub(super) fn record() -> IdentityProvider {
     serde_json::from_value(json!({"id": "id", "issuer": ISSUER, "audience": ["api"]})).unwrap()
 }
 
-pub(super) fn shared() -> Arc<Shared> {
-    Shared::new(OAuthConfig::default(), Fetcher::default())
+pub(super) fn shared() -> Arc<OAuthShared> {
+    OAuthShared::new(OAuthConfig::default(), Fetcher::default())
 }
 
 pub(super) fn encode(bytes: &[u8]) -> String {

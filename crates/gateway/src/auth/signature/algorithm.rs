@@ -1,15 +1,15 @@
 //! The four signature algorithms (RFC 9421, section 3.3).
 
-use super::Refusal;
+use super::SignatureRefusal;
 use ring::hmac;
 use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use tollgate_core::model::identity::{SignatureAlgorithm, Verifier};
 
 /// Refuses an `alg` parameter that is not the key's algorithm. The parameter never selects one.
-pub(super) fn require_same(stated: Option<&str>, key: &Verifier) -> Result<(), Refusal> {
+pub(super) fn require_same(stated: Option<&str>, key: &Verifier) -> Result<(), SignatureRefusal> {
     let expected = key.algorithm.as_str();
     match stated {
-        Some(stated) if stated != expected => Err(Refusal::invalid(format!(
+        Some(stated) if stated != expected => Err(SignatureRefusal::invalid(format!(
             "The signature's `alg` must be `{expected}`, which is the algorithm of its key."
         ))),
         _ => Ok(()),

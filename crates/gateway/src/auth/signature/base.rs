@@ -1,8 +1,8 @@
 //! Builds the signature base: the bytes that a signature is made over (RFC 9421, section 2).
 
-use super::Refusal;
+use super::SignatureRefusal;
 use super::fields::{self, Signature};
-use super::message::Message;
+use super::message::SignedMessage;
 use crate::problem::cut;
 use http::HeaderName;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -15,14 +15,17 @@ const FORM_ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b'_');
 
-pub(super) fn build(message: &Message<'_>, signature: &Signature) -> Result<Vec<u8>, Refusal> {
+pub(super) fn build(
+    message: &SignedMessage<'_>,
+    signature: &Signature,
+) -> Result<Vec<u8>, SignatureRefusal> {
     let mut base = Vec::new();
     let components = &signature.input.items;
     for (index, component) in components.iter().enumerate() {
         let identifier = serialize(&[component.clone().into()]);
         let wrong = |problem: &str| {
             let identifier = cut(&identifier);
-            Refusal::invalid(format!("The signature covers {identifier}, {problem}."))
+            SignatureRefusal::invalid(format!("The signature covers {identifier}, {problem}."))
         };
         if components[..index].contains(component) {
             return Err(wrong("and lists it twice"));
@@ -48,8 +51,8 @@ type Value = Result<Vec<u8>, &'static str>;
 const UNSUPPORTED_PARAMETERS: &str = "whose parameters are not supported";
 
 /// The value of a component such as `@method`.
-fn derived(message: &Message<'_>, name: &str, component: &Item) -> Value {
-    let Message { path, query, .. } = *message;
+fn derived(message: &SignedMessage<'_>, name: &str, component: &Item) -> Value {
+    let SignedMessage { path, query, .. } = *message;
     let target = || query.map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
     let value = match (name, component.params.len()) {
         ("@method", 0) => message.method.to_owned(),
@@ -81,7 +84,7 @@ fn query_parameter(query: &str, wanted: &str) -> Result<String, &'static str> {
 }
 
 /// The value of a component that names a header.
-fn field(message: &Message<'_>, name: &str, component: &Item) -> Value {
+fn field(message: &SignedMessage<'_>, name: &str, component: &Item) -> Value {
     let header = HeaderName::from_lowercase(name.as_bytes());
     let header = header.map_err(|_| "which is not a header name in lower case")?;
     let lines = message.lines(&header);

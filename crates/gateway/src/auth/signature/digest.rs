@@ -1,8 +1,8 @@
 //! [`ContentDigest`]: the header that ties a body to a signature (RFC 9530).
 
-use super::Refusal;
+use super::SignatureRefusal;
 use super::fields::{self, Signature};
-use super::message::{BodyAccess, Message};
+use super::message::{BodyAccess, SignedMessage};
 use http::HeaderName;
 use ring::digest::{Context, SHA256, SHA512};
 
@@ -47,13 +47,13 @@ impl ContentDigest {
 /// A `Content-Digest` that is not covered is refused even if the adapter does not see the body. The
 /// upstream can therefore trust every such header of a signed request.
 pub(super) fn expected(
-    message: &Message<'_>,
+    message: &SignedMessage<'_>,
     signature: &Signature,
-) -> Result<Option<ContentDigest>, Refusal> {
+) -> Result<Option<ContentDigest>, SignatureRefusal> {
     if !signature.covers("content-digest") {
         let may_have_body = matches!(message.body, BodyAccess::Verifiable | BodyAccess::Opaque);
         if may_have_body || message.headers.contains_key(CONTENT_DIGEST) {
-            return Err(Refusal::invalid(
+            return Err(SignatureRefusal::invalid(
                 "The signature does not cover `content-digest`. A request with a body needs that \
                  header, and a request with that header must sign all of it.",
             ));
@@ -61,7 +61,7 @@ pub(super) fn expected(
         return Ok(None);
     }
     let digest = ContentDigest::parse(message.headers).ok_or_else(|| {
-        Refusal::invalid(
+        SignatureRefusal::invalid(
             "The header content-digest must hold the body's SHA-256 or SHA-512 in base64 between \
              colons, such as sha-256=:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=:.",
         )
@@ -69,9 +69,9 @@ pub(super) fn expected(
     match message.body {
         BodyAccess::Unseen => Ok(None),
         BodyAccess::Empty if digest.matches() => Ok(None),
-        BodyAccess::Empty => Err(Refusal::invalid(MISMATCH)),
+        BodyAccess::Empty => Err(SignatureRefusal::invalid(MISMATCH)),
         BodyAccess::Verifiable => Ok(Some(digest)),
-        BodyAccess::Opaque => Err(Refusal::invalid(
+        BodyAccess::Opaque => Err(SignatureRefusal::invalid(
             "This server cannot verify the body of a signed request. Contact the API's provider.",
         )),
     }

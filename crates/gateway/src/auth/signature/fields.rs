@@ -1,6 +1,6 @@
 //! Parses the headers `Signature-Input` and `Signature` (RFC 9421, section 4).
 
-use super::Refusal;
+use super::SignatureRefusal;
 use crate::problem::cut;
 use http::{HeaderMap, HeaderName};
 use sfv::{BareItem, Dictionary, InnerList, Item, ListEntry, Parser};
@@ -32,10 +32,10 @@ pub(super) struct Parameters<'s> {
 }
 
 /// Lists the signatures of a request.
-pub(super) fn parse(headers: &HeaderMap) -> Result<Vec<Signature>, Refusal> {
+pub(super) fn parse(headers: &HeaderMap) -> Result<Vec<Signature>, SignatureRefusal> {
     let inputs = dictionary(headers, &SIGNATURE_INPUT)?;
     if inputs.len() > SIGNATURES_MAX {
-        return Err(Refusal::invalid(format!(
+        return Err(SignatureRefusal::invalid(format!(
             "A request may have at most {SIGNATURES_MAX} signatures."
         )));
     }
@@ -45,7 +45,7 @@ pub(super) fn parse(headers: &HeaderMap) -> Result<Vec<Signature>, Refusal> {
             input,
             value: values.swap_remove(&label),
         }),
-        _ => Err(Refusal::invalid(format!(
+        _ => Err(SignatureRefusal::invalid(format!(
             "Each member of the header signature-input must be a list of at most {COMPONENTS_MAX} \
              components in parentheses, such as sig1=(\"@method\" \"@target-uri\")."
         ))),
@@ -58,13 +58,13 @@ impl Signature {
         string(self.input.params.get("keyid")?)
     }
 
-    pub(super) fn parameters(&self) -> Result<Parameters<'_>, Refusal> {
+    pub(super) fn parameters(&self) -> Result<Parameters<'_>, SignatureRefusal> {
         let integer = |item: &BareItem| item.as_integer().map(i64::from);
         let (time, text) = ("a Unix time in whole seconds", "a string in double quotes");
         let created = self.parameter("created", time, integer)?;
         Ok(Parameters {
             created: created.ok_or_else(|| {
-                Refusal::invalid(format!(
+                SignatureRefusal::invalid(format!(
                     "The signature needs the parameter `created`, {time}."
                 ))
             })?,
@@ -79,8 +79,9 @@ impl Signature {
         name: &str,
         expected: &str,
         read: impl Fn(&'s BareItem) -> Option<T>,
-    ) -> Result<Option<T>, Refusal> {
-        let wrong = || Refusal::invalid(format!("The signature's `{name}` must be {expected}."));
+    ) -> Result<Option<T>, SignatureRefusal> {
+        let wrong =
+            || SignatureRefusal::invalid(format!("The signature's `{name}` must be {expected}."));
         let found = self.input.params.get(name);
         found.map(|item| read(item).ok_or_else(wrong)).transpose()
     }
@@ -92,9 +93,9 @@ impl Signature {
         self.input.items.iter().any(is_whole)
     }
 
-    pub(super) fn bytes(&self) -> Result<&[u8], Refusal> {
+    pub(super) fn bytes(&self) -> Result<&[u8], SignatureRefusal> {
         self.value.as_ref().and_then(byte_sequence).ok_or_else(|| {
-            Refusal::invalid(
+            SignatureRefusal::invalid(
                 "The header signature must have the same label as signature-input, and the \
                  signature in base64 between colons, such as sig1=:c2ln:.",
             )
@@ -103,22 +104,28 @@ impl Signature {
 }
 
 /// Parses all lines of a header as one dictionary, which is empty if the header is missing.
-pub(super) fn dictionary(headers: &HeaderMap, name: &HeaderName) -> Result<Dictionary, Refusal> {
+pub(super) fn dictionary(
+    headers: &HeaderMap,
+    name: &HeaderName,
+) -> Result<Dictionary, SignatureRefusal> {
     let lines: Vec<_> = lines(headers, name).collect();
     structured(name.as_str(), &lines.join(&b", "[..]))
 }
 
 /// Parses the value of the header `name` as a structured field (RFC 9651).
-pub(super) fn structured<T: sfv::FieldType>(name: &str, value: &[u8]) -> Result<T, Refusal> {
+pub(super) fn structured<T: sfv::FieldType>(
+    name: &str,
+    value: &[u8],
+) -> Result<T, SignatureRefusal> {
     if value.len() > FIELD_BYTES_MAX {
-        return Err(Refusal::invalid(format!(
+        return Err(SignatureRefusal::invalid(format!(
             "The header {} may be at most {FIELD_BYTES_MAX} bytes long.",
             cut(name)
         )));
     }
     // The parser's errors give a position and quote nothing.
     Parser::new(value).parse().map_err(|error| {
-        Refusal::invalid(format!(
+        SignatureRefusal::invalid(format!(
             "The header {} is not a valid structured field: {error}.",
             cut(name)
         ))

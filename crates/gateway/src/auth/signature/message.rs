@@ -1,12 +1,12 @@
-//! [`Message`]: a request as its client sent it, whichever way it reached the edge.
+//! [`SignedMessage`]: a request as its client sent it, whichever way it reached the edge.
 
-use super::policy::Origin;
-use super::{Policy, Received, Refusal, fields};
+use super::policy::UrlOrigin;
+use super::{ReceivedRequest, SignaturePolicy, SignatureRefusal, fields};
 use http::{HeaderMap, HeaderName, Uri, header};
 
 /// How a request reached the edge. This decides where its scheme and authority are found.
 #[derive(Clone, Copy)]
-pub(crate) enum Transport<'h> {
+pub(crate) enum RequestTransport<'h> {
     /// The adapter received the request itself.
     Direct {
         uri: &'h Uri,
@@ -36,7 +36,7 @@ pub(crate) enum BodyAccess {
 }
 
 /// The parts of a request that a signature can cover.
-pub(super) struct Message<'h> {
+pub(super) struct SignedMessage<'h> {
     pub(super) method: &'h str,
     /// `http` or `https`.
     pub(super) scheme: &'static str,
@@ -52,14 +52,17 @@ pub(super) struct Message<'h> {
     length_header: HeaderName,
 }
 
-impl<'h> Message<'h> {
-    pub(super) fn read(request: &Received<'h>, policy: &Policy) -> Result<Self, Refusal> {
+impl<'h> SignedMessage<'h> {
+    pub(super) fn read(
+        request: &ReceivedRequest<'h>,
+        policy: &SignaturePolicy,
+    ) -> Result<Self, SignatureRefusal> {
         let headers = request.headers;
-        let (method, mut target) = request.target.map_err(Refusal::invalid)?;
+        let (method, mut target) = request.target.map_err(SignatureRefusal::invalid)?;
         let (mut body, mut request_id) = (BodyAccess::Unseen, None);
         let mut length_header = header::CONTENT_LENGTH;
         let (scheme, authority) = match request.transport {
-            Transport::Direct {
+            RequestTransport::Direct {
                 uri,
                 trusts_peer,
                 body: access,
@@ -70,22 +73,24 @@ impl<'h> Message<'h> {
                 let scheme = forwarded.or(uri.scheme_str()).unwrap_or("http");
                 (scheme, direct_authority(uri, headers)?)
             }
-            Transport::ForwardAuth => {
+            RequestTransport::ForwardAuth => {
                 length_header = HeaderName::from_static("x-forwarded-content-length");
                 let scheme = from_gateway(headers, "x-forwarded-proto")?;
                 (scheme, from_gateway(headers, "x-forwarded-host")?)
             }
-            Transport::Nginx => {
+            RequestTransport::Nginx => {
                 length_header = HeaderName::from_static("x-original-content-length");
                 // The id is required so that a configuration that leaves it to clients is noticed.
                 request_id = Some(from_gateway(headers, "x-original-request-id")?);
                 let scheme = from_gateway(headers, "x-original-proto")?;
                 (scheme, from_gateway(headers, "x-original-host")?)
             }
-            Transport::Stated { scheme, authority } => (scheme, authority),
+            RequestTransport::Stated { scheme, authority } => (scheme, authority),
         };
-        let origin = Origin::new(scheme, authority).ok_or_else(|| {
-            Refusal::invalid("A signed request needs an http or https URL with a valid host.")
+        let origin = UrlOrigin::new(scheme, authority).ok_or_else(|| {
+            SignatureRefusal::invalid(
+                "A signed request needs an http or https URL with a valid host.",
+            )
         })?;
         let (path, query) = match target.split_once('?') {
             Some((path, query)) => (path, Some(query)),
@@ -106,7 +111,7 @@ impl<'h> Message<'h> {
 
     /// The value of `@authority`: in lower case, and without the scheme's default port.
     pub(super) fn normalized_authority(&self) -> String {
-        Origin::normalize(self.scheme, self.authority)
+        UrlOrigin::normalize(self.scheme, self.authority)
     }
 
     /// The lines of a header as the client sent them.
@@ -124,21 +129,24 @@ impl<'h> Message<'h> {
 /// The authority of a request that the adapter received itself.
 ///
 /// The target and `Host` must agree, because the upstream might go by the one that was not verified.
-fn direct_authority<'h>(uri: &'h Uri, headers: &'h HeaderMap) -> Result<&'h str, Refusal> {
+fn direct_authority<'h>(uri: &'h Uri, headers: &'h HeaderMap) -> Result<&'h str, SignatureRefusal> {
     let in_target = uri.authority().map(|authority| authority.as_str());
     match (in_target, only(headers, "host")) {
         (Some(target), Some(host)) if target.eq_ignore_ascii_case(host) => Ok(target),
         (Some(target), None) if !headers.contains_key(header::HOST) => Ok(target),
         (None, Some(host)) => Ok(host),
-        _ => Err(Refusal::invalid(
+        _ => Err(SignatureRefusal::invalid(
             "A signed request needs one Host header, which agrees with its URL.",
         )),
     }
 }
 
-fn from_gateway<'h>(headers: &'h HeaderMap, name: &'static str) -> Result<&'h str, Refusal> {
+fn from_gateway<'h>(
+    headers: &'h HeaderMap,
+    name: &'static str,
+) -> Result<&'h str, SignatureRefusal> {
     only(headers, name).ok_or_else(|| {
-        Refusal::invalid(format!(
+        SignatureRefusal::invalid(format!(
             "The signature cannot be checked, because the API's gateway did not pass on the header \
              {name}. Contact the API's provider."
         ))

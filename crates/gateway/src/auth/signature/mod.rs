@@ -21,12 +21,12 @@ mod replay;
 mod tests;
 
 pub(crate) use digest::{ContentDigest, MISMATCH};
-pub(crate) use message::{BodyAccess, Transport};
-pub(crate) use policy::{Origin, Policy};
+pub(crate) use message::{BodyAccess, RequestTransport};
+pub(crate) use policy::{SignaturePolicy, UrlOrigin};
 
 use fields::Signature;
 use http::HeaderMap;
-use message::Message;
+use message::SignedMessage;
 use replay::{ReplayCache, Sighting};
 use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -41,11 +41,11 @@ pub(crate) struct Signatures {
 
 /// A request that may be signed, as an adapter received it.
 #[derive(Clone, Copy)]
-pub(crate) struct Received<'h> {
+pub(crate) struct ReceivedRequest<'h> {
     pub(crate) headers: &'h HeaderMap,
     /// The method and the raw path, or a sentence that says why they cannot be relied on.
     pub(crate) target: Result<(&'h str, &'h str), &'static str>,
-    pub(crate) transport: Transport<'h>,
+    pub(crate) transport: RequestTransport<'h>,
     pub(crate) source: Option<IpAddr>,
     pub(crate) purpose: Purpose,
 }
@@ -62,7 +62,7 @@ pub(crate) enum Purpose {
 }
 
 /// The result of verifying a signed request.
-pub(crate) struct Verdict {
+pub(crate) struct SignatureVerdict {
     /// The signing key, or the reason why the request is refused.
     pub(crate) identity: Identity,
     /// What the body must hash to, if there is a body that is still to be checked.
@@ -71,12 +71,12 @@ pub(crate) struct Verdict {
 
 /// Why a signed request is refused. `detail` tells the client what to change.
 #[derive(Debug)]
-struct Refusal {
+struct SignatureRefusal {
     reason: Reason,
     detail: String,
 }
 
-impl Refusal {
+impl SignatureRefusal {
     fn new(reason: Reason, detail: impl Into<String>) -> Self {
         let detail = detail.into();
         Self { reason, detail }
@@ -88,7 +88,7 @@ impl Refusal {
 }
 
 /// A signing key of the catalog.
-struct SigningKey {
+struct CatalogSigningKey {
     id: String,
     customer: String,
     verifier: Verifier,
@@ -104,9 +104,9 @@ impl Signatures {
     pub(crate) async fn verify(
         &self,
         edge: &Edge,
-        policy: &Policy,
-        request: Received<'_>,
-    ) -> Option<Verdict> {
+        policy: &SignaturePolicy,
+        request: ReceivedRequest<'_>,
+    ) -> Option<SignatureVerdict> {
         if !request.headers.contains_key(fields::SIGNATURE_INPUT) {
             return None;
         }
@@ -115,7 +115,7 @@ impl Signatures {
             let found = match edge.accepted_credentials().await {
                 Some(accepted) if !accepted.signing_keys => return None,
                 Some(_) => find_signature(edge, &request).await,
-                None => Err(Refusal::new(Reason::Unavailable, super::NOT_READY)),
+                None => Err(SignatureRefusal::new(Reason::Unavailable, super::NOT_READY)),
             };
             let accepted = found.and_then(|(signature, key)| {
                 let digest = self.accept(policy, &request, &signature, &key, unix_seconds())?;
@@ -124,7 +124,7 @@ impl Signatures {
             let (identity, digest) = accepted.unwrap_or_else(|refusal| {
                 (Identity::rejected(refusal.reason, refusal.detail), None)
             });
-            Some(Verdict { identity, digest })
+            Some(SignatureVerdict { identity, digest })
         })
         .await
     }
@@ -132,13 +132,13 @@ impl Signatures {
     /// Checks one signature, whose key is known, at the Unix time `now`.
     fn accept(
         &self,
-        policy: &Policy,
-        request: &Received<'_>,
+        policy: &SignaturePolicy,
+        request: &ReceivedRequest<'_>,
         signature: &Signature,
-        key: &SigningKey,
+        key: &CatalogSigningKey,
         now: i64,
-    ) -> Result<Option<ContentDigest>, Refusal> {
-        let message = Message::read(request, policy)?;
+    ) -> Result<Option<ContentDigest>, SignatureRefusal> {
+        let message = SignedMessage::read(request, policy)?;
         let parameters = signature.parameters()?;
         let valid_until = match request.purpose {
             Purpose::Admit | Purpose::Peek => Some(policy.valid_until(&parameters, now)?),
@@ -149,7 +149,7 @@ impl Signatures {
         algorithm::require_same(parameters.algorithm, &key.verifier)?;
         let base = base::build(&message, signature)?;
         if !algorithm::verifies(&key.verifier, &base, signature.bytes()?) {
-            return Err(Refusal::invalid(format!(
+            return Err(SignatureRefusal::invalid(format!(
                 "The signature does not match the request. Check the key, and that nothing it covers \
                  changes after signing. The request arrived for {}://{}.",
                 message.scheme, message.authority
@@ -158,7 +158,7 @@ impl Signatures {
         // Whoever holds a revoked key must not use up its customer's room in the replay cache.
         if let Some(reason) = key.blocked {
             let detail = "The signing key was revoked or has expired. Use a current key.";
-            return Err(Refusal::new(reason, detail));
+            return Err(SignatureRefusal::new(reason, detail));
         }
         if let Some(valid_until) = valid_until {
             let unique = parameters.nonce.map_or(&base[..], str::as_bytes);
@@ -178,10 +178,10 @@ impl Signatures {
 /// Two such signatures are refused, because whoever saw the request could send it once with each.
 async fn find_signature(
     edge: &Edge,
-    request: &Received<'_>,
-) -> Result<(Signature, SigningKey), Refusal> {
+    request: &ReceivedRequest<'_>,
+) -> Result<(Signature, CatalogSigningKey), SignatureRefusal> {
     let mut found = None;
-    let mut refusal = Refusal::invalid(
+    let mut refusal = SignatureRefusal::invalid(
         "The signature's `keyid` is missing or is not a signing key of this API. Use the id that \
          the API's provider gave you.",
     );
@@ -191,14 +191,14 @@ async fn find_signature(
         };
         match edge.verifier(id, request.source).await {
             Ok(_) if found.is_some() => {
-                return Err(Refusal::invalid(
+                return Err(SignatureRefusal::invalid(
                     "The request has more than one signature by a signing key of this API. Send \
                      only one.",
                 ));
             }
             Ok(verifier) => {
                 let customer = edge.customer_of_verifier(id);
-                let key = SigningKey {
+                let key = CatalogSigningKey {
                     id: id.to_owned(),
                     customer: customer
                         .as_ref()
@@ -219,12 +219,12 @@ async fn find_signature(
             Err(reason @ Reason::Unavailable) => {
                 let detail = "The signature cannot be checked at the moment, and the request was \
                               not counted. Try again shortly.";
-                refusal = Refusal::new(reason, detail);
+                refusal = SignatureRefusal::new(reason, detail);
             }
             Err(reason @ Reason::RateLimited) => {
                 let detail = "Too many unknown keys came from this address. Check the signature's \
                               `keyid` and try again.";
-                refusal = Refusal::new(reason, detail);
+                refusal = SignatureRefusal::new(reason, detail);
             }
             Err(_) => {}
         }

@@ -1,6 +1,6 @@
 //! What Tollgate requires of a signature beyond being genuine: its age, its origin and what it covers.
 
-use super::Refusal;
+use super::SignatureRefusal;
 use super::fields::{Parameters, Signature};
 use http::uri::Authority;
 use std::time::Duration;
@@ -11,14 +11,14 @@ const FUTURE_S_MAX: i64 = 30;
 
 /// The settings for signed requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Policy {
+pub(crate) struct SignaturePolicy {
     /// How long after `created` a signature is accepted.
     pub(crate) max_age: Duration,
     /// The origins that requests may be signed for. If this is empty, any is accepted.
-    pub(crate) origins: Vec<Origin>,
+    pub(crate) origins: Vec<UrlOrigin>,
 }
 
-impl Default for Policy {
+impl Default for SignaturePolicy {
     fn default() -> Self {
         Self {
             max_age: Self::DEFAULT_MAX_AGE,
@@ -27,21 +27,26 @@ impl Default for Policy {
     }
 }
 
-impl Policy {
+impl SignaturePolicy {
     pub(crate) const DEFAULT_MAX_AGE: Duration = Duration::from_secs(300);
 
     /// The last second in which a signature is accepted. Fails unless it is accepted at `now`.
-    pub(super) fn valid_until(&self, signature: &Parameters<'_>, now: i64) -> Result<i64, Refusal> {
+    pub(super) fn valid_until(
+        &self,
+        signature: &Parameters<'_>,
+        now: i64,
+    ) -> Result<i64, SignatureRefusal> {
         let max_age = i64::try_from(self.max_age.as_secs()).unwrap_or(i64::MAX);
         let age = now.saturating_sub(signature.created);
         if age < -FUTURE_S_MAX {
-            return Err(Refusal::invalid(format!(
+            return Err(SignatureRefusal::invalid(format!(
                 "The signature's `created` is {} s in the future. Check your clock, and that \
                  `created` is in seconds.",
                 age.unsigned_abs()
             )));
         }
-        let expired = |detail: String| Err(Refusal::new(Reason::CredentialExpired, detail));
+        let expired =
+            |detail: String| Err(SignatureRefusal::new(Reason::CredentialExpired, detail));
         if age > max_age {
             return expired(format!(
                 "The signature is {age} s old, and at most {max_age} s are allowed. Sign the \
@@ -63,17 +68,17 @@ impl Policy {
     ///
     /// A configured origin overrides the scheme that was seen, which is `http` behind a load balancer
     /// that terminates TLS.
-    pub(super) fn scheme_of(&self, seen: &Origin) -> Result<&'static str, Refusal> {
+    pub(super) fn scheme_of(&self, seen: &UrlOrigin) -> Result<&'static str, SignatureRefusal> {
         if self.origins.is_empty() {
             return Ok(seen.scheme);
         }
         let matching = self.origins.iter().filter(|origin| {
-            let normalize = |authority| Origin::normalize(origin.scheme, authority);
+            let normalize = |authority| UrlOrigin::normalize(origin.scheme, authority);
             normalize(&origin.authority) == normalize(&seen.authority)
         });
         let best = matching.min_by_key(|origin| origin.scheme != seen.scheme);
         best.map(|origin| origin.scheme).ok_or_else(|| {
-            Refusal::invalid(format!(
+            SignatureRefusal::invalid(format!(
                 "This API does not accept signed requests for the host {}. Use its public URL.",
                 seen.authority
             ))
@@ -82,7 +87,7 @@ impl Policy {
 }
 
 /// Requires a signature to cover the method, the authority, the path and the query.
-pub(super) fn require_target(signature: &Signature) -> Result<(), Refusal> {
+pub(super) fn require_target(signature: &Signature) -> Result<(), SignatureRefusal> {
     let alternatives: [&[&str]; 4] = [
         &["@method"],
         &["@authority", "@target-uri"],
@@ -92,7 +97,7 @@ pub(super) fn require_target(signature: &Signature) -> Result<(), Refusal> {
     let is_missing = |names: &&[&str]| !names.iter().any(|name| signature.covers(name));
     match alternatives.into_iter().find(is_missing) {
         None => Ok(()),
-        Some(names) => Err(Refusal::invalid(format!(
+        Some(names) => Err(SignatureRefusal::invalid(format!(
             "The signature does not cover `{}`. Cover `@method` and `@target-uri`, or `@method`, \
              `@authority`, `@path` and `@query`.",
             names[0]
@@ -102,12 +107,12 @@ pub(super) fn require_target(signature: &Signature) -> Result<(), Refusal> {
 
 /// The scheme and the authority of a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub(crate) struct UrlOrigin {
     scheme: &'static str,
     authority: String,
 }
 
-impl Origin {
+impl UrlOrigin {
     /// The longest authority: a DNS name with a port.
     const AUTHORITY_BYTES_MAX: usize = 260;
 

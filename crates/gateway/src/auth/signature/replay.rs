@@ -7,7 +7,7 @@
 //! those of the customer that holds the most: a customer may add an entry only while it holds fewer
 //! than are still free. One customer alone can therefore fill at most half of the cache.
 
-use super::{Refusal, SigningKey};
+use super::{CatalogSigningKey, SignatureRefusal};
 use ring::digest::{Context, SHA256};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -37,7 +37,7 @@ pub(super) struct Sighting {
 impl Sighting {
     /// `unique` is the nonce or the signature base, and `valid_until` is the signature's last second.
     pub(super) fn new(
-        key: &SigningKey,
+        key: &CatalogSigningKey,
         unique: &[u8],
         request_id: Option<&str>,
         valid_until: i64,
@@ -63,14 +63,14 @@ fn hash<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
 }
 
 pub(super) struct ReplayCache {
-    shards: Box<[Mutex<Shard>]>,
+    shards: Box<[Mutex<ReplayShard>]>,
     shard_capacity: usize,
     /// Chooses the shard, so that a client cannot aim its nonces at one.
     placement: RandomState,
 }
 
 #[derive(Default)]
-struct Shard {
+struct ReplayShard {
     /// Each signature, with the id of the request that used it.
     seen: HashMap<Fingerprint, ShortHash>,
     /// The same signatures with their customers, by the last second in which they are valid.
@@ -98,7 +98,7 @@ impl ReplayCache {
     }
 
     /// Remembers a signature, or refuses it if it was used before or there is no room for it.
-    pub(super) fn insert(&self, sighting: &Sighting, now: i64) -> Result<(), Refusal> {
+    pub(super) fn insert(&self, sighting: &Sighting, now: i64) -> Result<(), SignatureRefusal> {
         let mut shard = self.shard(sighting, now);
         if shard.is_new(sighting)? {
             shard.require_room(sighting, self.shard_capacity)?;
@@ -111,11 +111,11 @@ impl ReplayCache {
     }
 
     /// Refuses a signature that was used before, and remembers nothing.
-    pub(super) fn peek(&self, sighting: &Sighting, now: i64) -> Result<(), Refusal> {
+    pub(super) fn peek(&self, sighting: &Sighting, now: i64) -> Result<(), SignatureRefusal> {
         self.shard(sighting, now).is_new(sighting).map(drop)
     }
 
-    fn shard(&self, sighting: &Sighting, now: i64) -> MutexGuard<'_, Shard> {
+    fn shard(&self, sighting: &Sighting, now: i64) -> MutexGuard<'_, ReplayShard> {
         let [place, ..] = self.placement.hash_one(sighting.fingerprint).to_le_bytes();
         let shard = &self.shards[usize::from(place) % self.shards.len()];
         let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
@@ -124,29 +124,29 @@ impl ReplayCache {
     }
 }
 
-impl Shard {
+impl ReplayShard {
     /// Returns `false` if the gateway asks again about the same request, and fails for a replay.
-    fn is_new(&self, sighting: &Sighting) -> Result<bool, Refusal> {
+    fn is_new(&self, sighting: &Sighting) -> Result<bool, SignatureRefusal> {
         match self.seen.get(&sighting.fingerprint) {
             None if sighting.valid_until > self.forgotten_until => Ok(true),
-            None => Err(Refusal::new(
+            None => Err(SignatureRefusal::new(
                 Reason::CredentialExpired,
                 "The signature has expired. Sign the request again.",
             )),
             Some(first) if *first != NO_REQUEST_ID && *first == sighting.request_id => Ok(false),
-            Some(_) => Err(Refusal::invalid(
+            Some(_) => Err(SignatureRefusal::invalid(
                 "This signature or its nonce was used before. Sign every request and every retry \
                  again, with a new `nonce`.",
             )),
         }
     }
 
-    fn require_room(&self, sighting: &Sighting, capacity: usize) -> Result<(), Refusal> {
+    fn require_room(&self, sighting: &Sighting, capacity: usize) -> Result<(), SignatureRefusal> {
         let held = self.held.get(&sighting.customer).copied().unwrap_or(0);
         if held < capacity.saturating_sub(self.seen.len()) {
             return Ok(());
         }
-        Err(Refusal::new(
+        Err(SignatureRefusal::new(
             Reason::RateLimited,
             "Too many of your signatures are still valid for this server to remember another. Slow \
              down, or set `expires` to a few seconds after `created`.",

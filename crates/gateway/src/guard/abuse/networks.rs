@@ -27,17 +27,17 @@ pub(super) struct NetworkWatch {
     threshold: u32,
     hasher: RandomState,
     /// The counts by the hash of the key's id.
-    shards: [Mutex<RecentMap<u64, Count>>; SHARDS],
+    shards: [Mutex<RecentMap<u64, NetworkCount>>; SHARDS],
 }
 
-struct Count {
+struct NetworkCount {
     /// When the count began, or when it will begin after a pause.
     since: Instant,
     /// There are always fewer than the threshold.
     networks: Vec<u64>,
 }
 
-impl Count {
+impl NetworkCount {
     fn starting(since: Instant) -> Self {
         let networks = Vec::new();
         Self { since, networks }
@@ -58,9 +58,9 @@ impl NetworkWatch {
         let (hash, network) = (self.hasher.hash_one(key), network_number(source));
         let shard = &self.shards[usize::from(hash.to_le_bytes()[0]) % SHARDS];
         let mut counts = shard.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = counts.get_or_insert_with(hash, || Count::starting(now));
+        let count = counts.get_or_insert_with(hash, || NetworkCount::starting(now));
         if now >= count.since + WINDOW {
-            *count = Count::starting(now);
+            *count = NetworkCount::starting(now);
         }
         let is_paused = count.networks.is_empty() && now < count.since;
         if is_paused || count.networks.contains(&network) {
@@ -70,7 +70,7 @@ impl NetworkWatch {
         if count.networks.len() < self.threshold as usize {
             return None;
         }
-        *count = Count::starting(now + PAUSE);
+        *count = NetworkCount::starting(now + PAUSE);
         Some(self.threshold)
     }
 }

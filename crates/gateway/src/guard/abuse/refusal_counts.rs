@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 use tollgate_core::model::account::Name;
-use tollgate_http::metrics::{Counter, Labels};
+use tollgate_http::metrics::{Counter, MetricLabels};
 
 /// The most pairs of a plan and a limit that get a series of their own. A catalog may have a plan
 /// for each customer, which would otherwise flood Prometheus.
@@ -40,7 +40,7 @@ impl RefusalCounts {
     }
 
     /// The labels and the count of each series.
-    pub(crate) fn series(&self) -> Vec<(Labels, u64)> {
+    pub(crate) fn series(&self) -> Vec<(MetricLabels, u64)> {
         let labels =
             |plan: &str, limit: &str| vec![("plan", plan.to_owned()), ("limit", limit.to_owned())];
         let pairs = self.pairs.read().unwrap_or_else(PoisonError::into_inner);

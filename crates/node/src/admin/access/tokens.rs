@@ -20,10 +20,10 @@ use tollgate_api::access::{
 use tollgate_core::base::hex;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::AdminReply;
 use tollgate_core::ledger::admin::access::Token;
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::{AccessChange, AccessReply, AdminRole, NewToken};
+use tollgate_core::protocol::admin::AdminReply;
 use utoipa::IntoParams;
 
 /// Show who the caller is

@@ -3,9 +3,9 @@
 use super::status;
 use crate::admin::AdminState;
 use tollgate_api::delivery::{DeliveryState, DeliveryStatus};
-use tollgate_http::metrics::Page;
+use tollgate_http::metrics::MetricsPage;
 
-pub(in crate::admin) fn add_metrics(page: &mut Page, state: &AdminState) {
+pub(in crate::admin) fn add_metrics(page: &mut MetricsPage, state: &AdminState) {
     let ledger = state.ledger.read();
     let all = ledger.destinations().map(|(id, destination, progress)| {
         let labels = vec![("kind", id.kind.to_string()), ("id", id.name.to_string())];

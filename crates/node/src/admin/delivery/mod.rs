@@ -14,7 +14,7 @@ use super::roles::Caller;
 use super::routes::Routes;
 use super::{AdminState, BODY_BYTES_MAX};
 use crate::base::clock;
-use crate::delivery::{Endpoint, secret};
+use crate::delivery::{ReceiverUrl, secret};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
@@ -26,8 +26,8 @@ use tollgate_api::delivery::{
 };
 use tollgate_core::base::ids::Revision;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply};
-use tollgate_core::ledger::delivery::{Destination, Progress};
+use tollgate_core::ledger::tables::delivery::{Destination, Progress};
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply};
 use tollgate_core::protocol::delivery::{
     DestinationAction, DestinationChange, DestinationId, DestinationKind, NewSecret,
 };
@@ -77,7 +77,7 @@ fn destination_id(kind: DestinationKind, id: &str) -> Result<DestinationId, Prob
 
 fn checked_url(url: Option<String>) -> Result<Option<String>, Problem> {
     if let Some(url) = &url {
-        Endpoint::parse(url).map_err(|error| problem::malformed(format!("`url`: {error}")))?;
+        ReceiverUrl::parse(url).map_err(|error| problem::malformed(format!("`url`: {error}")))?;
     }
     Ok(url)
 }

@@ -20,7 +20,7 @@ use tollgate_api::delivery::{
     SelectRejected, Sink, SinkFormat, SinkList, SinkStart, UpdateSink,
 };
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::delivery::{Destination, Progress};
+use tollgate_core::ledger::tables::delivery::{Destination, Progress};
 use tollgate_core::model::account::Name;
 use tollgate_core::model::terms::METERS_MAX;
 use tollgate_core::protocol::delivery::{

@@ -19,8 +19,8 @@ use tollgate_api::delivery::{
     SelectRejected, UpdateWebhook, Webhook, WebhookList,
 };
 use tollgate_core::ledger::Ledger;
-use tollgate_core::ledger::delivery::{Destination, Progress};
-use tollgate_core::ledger::events::EventKind;
+use tollgate_core::ledger::tables::delivery::{Destination, Progress};
+use tollgate_core::ledger::tables::events::EventKind;
 use tollgate_core::protocol::delivery::{
     DestinationAction, DestinationId, DestinationKind, Format, NewSecret, Settings,
 };

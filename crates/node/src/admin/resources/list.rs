@@ -17,9 +17,10 @@ use tollgate_api::catalog::{
 };
 use tollgate_api::common::{ByCustomer, ByLicense, Paging};
 use tollgate_api::stored::Show;
-use tollgate_core::catalog::{Catalog, Key};
+use tollgate_core::catalog::Catalog;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::model::account::Name;
+use tollgate_core::model::catalog::Key;
 use utoipa_axum::routes;
 
 pub(super) fn routes() -> Routes {

@@ -11,11 +11,12 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tollgate_api::catalog::{CreatedKey, NewKey};
 use tollgate_core::base::ids::{Revision, Slot};
+use tollgate_core::catalog::Catalog;
 use tollgate_core::catalog::file::field::Field;
 use tollgate_core::catalog::file::{Expiry, KeyEntry};
-use tollgate_core::catalog::{Catalog, SecretMac};
-use tollgate_core::ledger::admin::Change;
 use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::catalog::SecretMac;
+use tollgate_core::protocol::admin::Change;
 use tollgate_core::{base::hex, model::credential};
 
 /// A key that has been generated but not yet stored.
@@ -94,8 +95,12 @@ fn fix_expiry(entry: &mut KeyEntry) -> Result<(), Problem> {
     };
     if at <= now {
         let help = "give a later time, or a duration such as 90d";
-        let past =
-            tollgate_core::catalog::Problem::new("expires", at, "a time in the future", help);
+        let past = tollgate_core::model::problem::Problem::new(
+            "expires",
+            at,
+            "a time in the future",
+            help,
+        );
         return Err(problem::invalid(&[past]));
     }
     entry.expires = Some(Field::text(at));

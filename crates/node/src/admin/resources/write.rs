@@ -24,9 +24,10 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use tollgate_core::base::ids::Revision;
+use tollgate_core::catalog::Catalog;
 use tollgate_core::catalog::file::CatalogFile;
-use tollgate_core::catalog::{self, Catalog};
-use tollgate_core::ledger::admin::{AdminCommand, AdminReply, Change};
+use tollgate_core::model;
+use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change};
 use tollgate_core::protocol::resources::{Guard, ResourceItem};
 
 /// The response to a request that created a resource.
@@ -231,7 +232,7 @@ fn next_attempt(
 }
 
 /// Reports the problems of a file with one entry of each kind, whose position needs no mention.
-fn invalid(mut problems: Vec<catalog::Problem>) -> Problem {
+fn invalid(mut problems: Vec<model::problem::Problem>) -> Problem {
     for problem in &mut problems {
         problem.field = problem.field.replacen("[0]", "", 1);
     }

@@ -1,10 +1,10 @@
-//! The forms in which openraft's requests and responses travel. See [`crate::raft::form`].
+//! The forms in which openraft's requests and responses travel. See [`crate::raft_types::form`].
 
 use openraft::raft::TransferLeaderError;
 use serde::{Deserialize, Serialize};
 
-use crate::raft::form::{EntryForm, HasForm, LogIdForm, VoteForm};
-use crate::raft::types::{
+use crate::raft_types::form::{EntryForm, HasForm, LogIdForm, VoteForm};
+use crate::raft_types::{
     AppendRequest, AppendResponse, SnapshotResponse, TransferRequest, TransferResponse,
     VoteRequest, VoteResponse,
 };

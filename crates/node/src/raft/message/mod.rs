@@ -5,8 +5,8 @@
 //! The messages are frozen, but there are two ways to extend them while builds share a cluster:
 //!
 //! * Add an optional field to `Extensions`, which follows every message. An older node ignores it.
-//! * Append a variant to `Call`. An older node answers it with `Answer::Failed`, and the
-//!   connection stays usable. A new variant of `Answer` may only answer a new call.
+//! * Append a variant to `RaftCall`. An older node answers it with `RaftAnswer::Failed`, and the
+//!   connection stays usable. A new variant of `RaftAnswer` may only answer a new call.
 
 mod forms;
 #[cfg(test)]
@@ -18,10 +18,9 @@ use tollgate_core::base::tagged::Advisory;
 use tollgate_wire::codec;
 use tollgate_wire::frame::Class;
 
-use super::form;
-use super::types::{
+use crate::raft_types::{
     AppendRequest, AppendResponse, SnapshotMeta, SnapshotResponse, TransferRequest,
-    TransferResponse, Vote, VoteRequest, VoteResponse,
+    TransferResponse, Vote, VoteRequest, VoteResponse, form,
 };
 
 /// Largest of all payloads in which a call or an answer travels.
@@ -29,7 +28,7 @@ const BUDGET: usize = codec::budget(Class::Append.payload_max());
 
 /// A question to a node.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Call {
+pub(crate) enum RaftCall {
     Append(#[serde(with = "form")] AppendRequest),
     Vote(#[serde(with = "form")] VoteRequest),
     PreVote(#[serde(with = "form")] VoteRequest),
@@ -43,21 +42,21 @@ pub(crate) enum Call {
 
 /// What a node answers.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum RaftAnswer {
     Append(#[serde(with = "form")] AppendResponse),
     Vote(#[serde(with = "form")] VoteResponse),
     TransferLeader(#[serde(with = "form")] TransferResponse),
     /// The read index, and what the leader's hook said.
     Confirmed(u64, ByteBuf),
     /// One outcome per command, in order.
-    Forwarded(Vec<Fate>),
+    Forwarded(Vec<ForwardOutcome>),
     /// The call failed, with this explanation.
     Failed(String),
 }
 
 /// What became of one forwarded command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Fate {
+pub(crate) enum ForwardOutcome {
     /// Applied, with this reply.
     Applied(ByteBuf),
     /// Certainly not taken.

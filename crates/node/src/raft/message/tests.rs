@@ -2,8 +2,8 @@
 //! never changes, and a new variant adds one.
 
 use super::*;
-use crate::raft::form::tests::{bytes, log_id, membership, snapshot_meta};
-use crate::raft::types::{Entry, LogId, Payload};
+use crate::raft_types::form::tests::{bytes, log_id, membership, snapshot_meta};
+use crate::raft_types::{LogId, Payload, RaftEntry};
 use openraft::raft::TransferLeaderError;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
@@ -30,7 +30,7 @@ fn candidate() -> Vote {
 
 #[test]
 fn calls_keep_their_bytes() {
-    let entry = |index, payload| Entry {
+    let entry = |index, payload| RaftEntry {
         log_id: LogId::new_term_index(3, index),
         payload,
     };
@@ -45,59 +45,65 @@ fn calls_keep_their_bytes() {
         leader_commit: Some(LogId::new_term_index(2, 8)),
     };
     golden(
-        &Call::Append(append),
+        &RaftCall::Append(append),
         "00 03010201 010209 03 030a00 030b01020708 030c02010101020103613a310203623a32 010208",
     );
     let mut request = VoteRequest::new(candidate(), Some(log_id()));
-    golden(&Call::PreVote(request.clone()), "02 04010100 0103fbe803 00");
-    request.leadership_transfer = true;
-    golden(&Call::Vote(request), "01 04010100 0103fbe803 01");
     golden(
-        &Call::TransferLeader(TransferRequest::new(leader(), 5, Some(log_id()))),
+        &RaftCall::PreVote(request.clone()),
+        "02 04010100 0103fbe803 00",
+    );
+    request.leadership_transfer = true;
+    golden(&RaftCall::Vote(request), "01 04010100 0103fbe803 01");
+    golden(
+        &RaftCall::TransferLeader(TransferRequest::new(leader(), 5, Some(log_id()))),
         "03 03010201 05 0103fbe803",
     );
-    golden(&Call::Confirm(ByteBuf::from([7, 8])), "04 020708");
-    golden(&Call::Forward(vec![ByteBuf::from([7])]), "05 01 0107");
+    golden(&RaftCall::Confirm(ByteBuf::from([7, 8])), "04 020708");
+    golden(&RaftCall::Forward(vec![ByteBuf::from([7])]), "05 01 0107");
 }
 
 #[test]
 fn answers_keep_their_bytes() {
-    golden(&Answer::Append(AppendResponse::Success), "00 00");
+    golden(&RaftAnswer::Append(AppendResponse::Success), "00 00");
     golden(
-        &Answer::Append(AppendResponse::PartialSuccess(Some(log_id()))),
+        &RaftAnswer::Append(AppendResponse::PartialSuccess(Some(log_id()))),
         "00 01 0103fbe803",
     );
-    golden(&Answer::Append(AppendResponse::Conflict), "00 02");
+    golden(&RaftAnswer::Append(AppendResponse::Conflict), "00 02");
     golden(
-        &Answer::Append(AppendResponse::HigherVote(candidate())),
+        &RaftAnswer::Append(AppendResponse::HigherVote(candidate())),
         "00 03 04010100",
     );
     golden(
-        &Answer::Vote(VoteResponse::new(candidate(), Some(log_id()), true)),
+        &RaftAnswer::Vote(VoteResponse::new(candidate(), Some(log_id()), true)),
         "01 04010100 01 0103fbe803",
     );
-    golden(&Answer::TransferLeader(Ok(())), "02 00");
+    golden(&RaftAnswer::TransferLeader(Ok(())), "02 00");
     let changed = TransferLeaderError::VoteChanged {
         expected: leader(),
         actual: candidate(),
     };
     golden(
-        &Answer::TransferLeader(Err(changed)),
+        &RaftAnswer::TransferLeader(Err(changed)),
         "02 01 03010201 04010100",
     );
     let behind = TransferLeaderError::LogNotFlushed {
         expected: Some(log_id()),
         actual: None,
     };
-    golden(&Answer::TransferLeader(Err(behind)), "02 02 0103fbe803 00");
-    golden(&Answer::Confirmed(9, ByteBuf::from([7])), "03 09 0107");
+    golden(
+        &RaftAnswer::TransferLeader(Err(behind)),
+        "02 02 0103fbe803 00",
+    );
+    golden(&RaftAnswer::Confirmed(9, ByteBuf::from([7])), "03 09 0107");
     let fates = vec![
-        Fate::Applied(ByteBuf::from([7])),
-        Fate::NotTaken("a".into()),
-        Fate::Unknown("b".into()),
+        ForwardOutcome::Applied(ByteBuf::from([7])),
+        ForwardOutcome::NotTaken("a".into()),
+        ForwardOutcome::Unknown("b".into()),
     ];
-    golden(&Answer::Forwarded(fates), "04 03 000107 010161 020162");
-    golden(&Answer::Failed("a".into()), "05 0161");
+    golden(&RaftAnswer::Forwarded(fates), "04 03 000107 010161 020162");
+    golden(&RaftAnswer::Failed("a".into()), "05 0161");
 }
 
 #[test]
@@ -122,13 +128,13 @@ fn an_extension_of_a_later_build_is_ignored() {
     struct Later {
         priority: u8,
     }
-    let call = Call::Confirm(ByteBuf::from([7]));
+    let call = RaftCall::Confirm(ByteBuf::from([7]));
     let sent = codec::encode(&(&call, Advisory(Later { priority: 3 }))).unwrap();
-    assert!(matches!(decode(&sent), Ok(Call::Confirm(question)) if question == [7]));
+    assert!(matches!(decode(&sent), Ok(RaftCall::Confirm(question)) if question == [7]));
 }
 
 #[test]
 fn a_call_of_a_later_build_is_an_error() {
-    let error = decode::<Call>(&bytes("7f 00 01a0")).unwrap_err();
+    let error = decode::<RaftCall>(&bytes("7f 00 01a0")).unwrap_err();
     assert!(error.contains("127"), "{error}");
 }

@@ -13,19 +13,22 @@ use super::FIRST_INCARNATION;
 use crate::base::pepper::Pepper;
 use crate::config::ServerConfig;
 use crate::machine::{SharedLedger, decode_audit, decode_record};
-use crate::storage::backup::{Changes, NewDirectory, Part, Reader, Stopped, Writer};
-use crate::storage::{Machine, RestoreError};
+use crate::storage::backup::{
+    BackupPart, BackupReader, BackupWriter, NewDirectory, Stopped, UnstoredChanges,
+};
+use crate::storage::{Machine, MachineRestoreError};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use tollgate_core::base::ids::{Incarnation, NodeId};
-use tollgate_core::ledger::records::{Meta, Record};
-use tollgate_core::protocol::audit::{Head, verify_from};
+use tollgate_core::ledger::records::Record;
+use tollgate_core::ledger::tables::Meta;
+use tollgate_core::protocol::audit::{AuditHead, verify_from};
 use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_wire::quic::Lineage;
 
 /// A backup file whose checksum and audit chain are intact.
 #[derive(Clone, Debug)]
-pub struct Verified {
+pub struct VerifiedBackup {
     path: PathBuf,
     /// The cluster's name.
     pub cluster: String,
@@ -43,7 +46,7 @@ pub struct Verified {
 
 /// The state with which a restored node begins.
 #[derive(Clone, Copy, Debug)]
-pub struct Restored {
+pub struct RestoredState {
     /// The new incarnation.
     pub incarnation: Incarnation,
     /// The digest of the ledger, which is the same on all members.
@@ -64,7 +67,7 @@ pub fn save_stopped(
     progress: &dyn Fn(u64),
 ) -> Result<(), BackupError> {
     let stopped = Stopped::open(dir, blank().machine())?;
-    let mut writer = Writer::new(file, &stopped.header, progress)?;
+    let mut writer = BackupWriter::new(file, &stopped.header, progress)?;
     stopped.each(|part| Ok(writer.add(&part)?))?;
     Ok(writer.finish()?)
 }
@@ -73,19 +76,19 @@ pub fn save_stopped(
 ///
 /// # Errors
 /// Fails if the file is damaged, is no backup, or needs a newer build.
-pub fn verify(path: &Path, progress: &dyn Fn(u64)) -> Result<Verified, BackupError> {
-    let (mut reader, header) = Reader::open(path, progress)?;
-    let (mut meta, mut head): (Option<Meta>, Option<Head>) = (None, Some((0, [0; 32])));
+pub fn verify(path: &Path, progress: &dyn Fn(u64)) -> Result<VerifiedBackup, BackupError> {
+    let (mut reader, header) = BackupReader::open(path, progress)?;
+    let (mut meta, mut head): (Option<Meta>, Option<AuditHead>) = (None, Some((0, [0; 32])));
     // Anything that is wrong with a record is reported only after the checksum, which says more.
     while let Some(part) = reader.next_part()? {
         match part {
-            Part::State(key, content) if meta.is_none() => {
+            BackupPart::State(key, content) if meta.is_none() => {
                 if let Ok((_, Record::Meta(found))) = decode_record((key, content)) {
                     meta = Some(found);
                 }
             }
-            Part::State(..) => {}
-            Part::Audit(_, content) => {
+            BackupPart::State(..) => {}
+            BackupPart::Audit(_, content) => {
                 let next = head.zip(decode_audit(&content));
                 head = next.and_then(|(head, entry)| verify_from(head, [&entry]).ok());
             }
@@ -109,7 +112,7 @@ pub fn verify(path: &Path, progress: &dyn Fn(u64)) -> Result<Verified, BackupErr
         return Err(reader.damaged("its audit log is not the hash chain that its ledger names"));
     }
     let digest = u128::from_str_radix(&header.digest, 16);
-    Ok(Verified {
+    Ok(VerifiedBackup {
         path: path.to_owned(),
         cluster: header.cluster,
         node: header.node,
@@ -120,13 +123,13 @@ pub fn verify(path: &Path, progress: &dyn Fn(u64)) -> Result<Verified, BackupErr
     })
 }
 
-impl Verified {
+impl VerifiedBackup {
     /// Loads the ledger and verifies its digest. This takes as much memory as it does in a node.
     ///
     /// # Errors
     /// Fails if the records are not the ledger that the header names.
     pub fn load(&self, progress: &dyn Fn(u64)) -> Result<SharedLedger, BackupError> {
-        let (mut reader, _) = Reader::open(&self.path, progress)?;
+        let (mut reader, _) = BackupReader::open(&self.path, progress)?;
         let mut failure = None;
         let parts = std::iter::from_fn(|| {
             reader
@@ -134,14 +137,14 @@ impl Verified {
                 .unwrap_or_else(|error| failure.replace(error).and(None))
         });
         let mut records = parts.fuse().filter_map(|part| match part {
-            Part::State(key, content) => Some(Ok((key, content))),
-            Part::Audit(..) => None,
+            BackupPart::State(key, content) => Some(Ok((key, content))),
+            BackupPart::Audit(..) => None,
         });
         let ledger = blank();
         let restored = ledger.write().restore(&mut records, self.digest);
         match (failure, restored) {
             (Some(error), _) => Err(error),
-            (None, Err(RestoreError::Store(error))) => Err(error.into()),
+            (None, Err(MachineRestoreError::Store(error))) => Err(error.into()),
             (None, Err(error)) => Err(reader.damaged(error.to_string())),
             (None, Ok(())) => Ok(ledger),
         }
@@ -158,22 +161,26 @@ impl Verified {
         ledger: SharedLedger,
         config: &ServerConfig,
         progress: &dyn Fn(u64),
-    ) -> Result<Restored, BackupError> {
+    ) -> Result<RestoredState, BackupError> {
         self.check(&ledger, config)?;
         let directory = NewDirectory::claim(config.store_config(FIRST_INCARNATION))?;
         let members = config.configured_addresses();
         let (restored, index, changes) = {
             let mut machine = ledger.write();
             machine.begin_incarnation(&members.keys().copied().map(NodeId).collect());
-            let restored = Restored {
+            let restored = RestoredState {
                 incarnation: machine.incarnation(),
                 digest: Machine::digest(&*machine),
             };
-            (restored, machine.index(), Changes::take_from(&mut *machine))
+            (
+                restored,
+                machine.index(),
+                UnstoredChanges::take_from(&mut *machine),
+            )
         };
         // The new store is loaded to verify it, and one ledger in memory is enough.
         drop(ledger);
-        let (reader, _) = Reader::open(&self.path, progress)?;
+        let (reader, _) = BackupReader::open(&self.path, progress)?;
         let (backup, at) = ((reader, &changes), (index, restored.digest));
         directory.fill(blank().machine(), backup, at, members)?;
         let state = u64::try_from(restored.digest >> 64).unwrap_or_default();

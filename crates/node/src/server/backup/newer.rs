@@ -2,12 +2,13 @@
 
 use super::{BackupError, blank, verify};
 use crate::machine::{SharedLedger, decode_audit, decode_record};
-use crate::storage::backup::{Part, Reader, Stopped};
+use crate::storage::backup::{BackupPart, BackupReader, Stopped};
 use std::collections::BTreeMap;
 use std::path::Path;
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::ledger::records::{Record, RecordKey, UsageKey};
+use tollgate_core::ledger::accounts::usage::UsageKey;
+use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::protocol::audit::AuditEntry;
 
@@ -62,12 +63,12 @@ pub fn read_newer(
     let unreadable = |what: &str| {
         BackupError::Refused(format!("{}: this build cannot read {what}", path.display()))
     };
-    let mut each = |part: Part| {
+    let mut each = |part: BackupPart| {
         match part {
-            Part::Audit(_, entry) => {
+            BackupPart::Audit(_, entry) => {
                 audit(decode_audit(&entry).ok_or_else(|| unreadable("an audit entry"))?);
             }
-            Part::State(key, content) => {
+            BackupPart::State(key, content) => {
                 match decode_record((key, content)).map_err(|_| unreadable("a record"))? {
                     (_, Record::Meta(meta)) => time = meta.time,
                     (RecordKey::Usage(key), Record::Usage(units)) => days.add(&key, units),
@@ -79,9 +80,9 @@ pub fn read_newer(
     };
     if path.is_dir() {
         Stopped::open(path, blank().machine())?.each(each)?;
-    } else if Reader::is_backup(path) {
+    } else if BackupReader::is_backup(path) {
         verify(path, &|_| ())?;
-        let (mut reader, _) = Reader::open(path, &|_| ())?;
+        let (mut reader, _) = BackupReader::open(path, &|_| ())?;
         while let Some(part) = reader.next_part()? {
             each(part)?;
         }

@@ -41,7 +41,7 @@ pub(crate) struct Header {
 }
 
 /// One record of a backup.
-pub(crate) enum Part {
+pub(crate) enum BackupPart {
     /// A record of the state, with its key and content.
     State(Vec<u8>, Vec<u8>),
     /// An audit entry, with its number and content.
@@ -49,14 +49,14 @@ pub(crate) enum Part {
 }
 
 /// Writes a backup.
-pub(crate) struct Writer<'a> {
+pub(crate) struct BackupWriter<'a> {
     out: BufWriter<&'a File>,
     path: &'a Path,
     hash: Sha256,
     progress: &'a dyn Fn(u64),
 }
 
-impl<'a> Writer<'a> {
+impl<'a> BackupWriter<'a> {
     /// Begins a backup in an empty file. `progress` is told each number of bytes that are added.
     pub(crate) fn new(
         (file, path): (&'a File, &'a Path),
@@ -75,10 +75,12 @@ impl<'a> Writer<'a> {
         Ok(writer)
     }
 
-    pub(crate) fn add(&mut self, part: &Part) -> Result<(), StoreError> {
+    pub(crate) fn add(&mut self, part: &BackupPart) -> Result<(), StoreError> {
         match part {
-            Part::State(key, content) => self.put_part(KIND_STATE, key, content),
-            Part::Audit(number, entry) => self.put_part(KIND_AUDIT, &number.to_be_bytes(), entry),
+            BackupPart::State(key, content) => self.put_part(KIND_STATE, key, content),
+            BackupPart::Audit(number, entry) => {
+                self.put_part(KIND_AUDIT, &number.to_be_bytes(), entry)
+            }
         }
     }
 
@@ -110,14 +112,14 @@ impl<'a> Writer<'a> {
 }
 
 /// Reads a backup from its start. The checksum is verified only at the end.
-pub(crate) struct Reader<'a> {
+pub(crate) struct BackupReader<'a> {
     input: BufReader<File>,
     path: PathBuf,
     hash: Sha256,
     progress: &'a dyn Fn(u64),
 }
 
-impl<'a> Reader<'a> {
+impl<'a> BackupReader<'a> {
     /// True if the file begins like a backup.
     pub(crate) fn is_backup(path: &Path) -> bool {
         let mut magic = [0; MAGIC.len()];
@@ -162,15 +164,17 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the next part, or `None` at an intact end. Do not call it again after that.
-    pub(crate) fn next_part(&mut self) -> Result<Option<Part>, BackupError> {
+    pub(crate) fn next_part(&mut self) -> Result<Option<BackupPart>, BackupError> {
         let [kind] = self.take()?;
         if kind == KIND_END {
             return self.verify_end().map(|()| None);
         }
         let (key, content) = self.take_fields()?;
         match (kind, <[u8; 8]>::try_from(key.as_slice())) {
-            (KIND_STATE, _) => Ok(Some(Part::State(key, content))),
-            (KIND_AUDIT, Ok(number)) => Ok(Some(Part::Audit(u64::from_be_bytes(number), content))),
+            (KIND_STATE, _) => Ok(Some(BackupPart::State(key, content))),
+            (KIND_AUDIT, Ok(number)) => {
+                Ok(Some(BackupPart::Audit(u64::from_be_bytes(number), content)))
+            }
             _ => Err(self.damaged("it has a record of an unknown kind")),
         }
     }

@@ -7,9 +7,9 @@ mod file;
 mod restore;
 mod source;
 
-pub(crate) use file::{Header, Part, Reader, Writer};
+pub(crate) use file::{BackupPart, BackupReader, BackupWriter, Header};
 pub(crate) use restore::{NewDirectory, refuse_interrupted};
-pub(crate) use source::{Changes, Stopped};
+pub(crate) use source::{Stopped, UnstoredChanges};
 
 use super::fault::StoreError;
 use std::path::PathBuf;

@@ -5,12 +5,12 @@
 //! last. A node does not start on what an interrupted restore has left, and the next restore removes
 //! it.
 
-use super::{BackupError, Changes, Part, Reader};
-use crate::raft::types::{LogId, Membership, StoredMembership, Vote};
-use crate::storage::checkpoint::{self, Checkpoint};
+use super::{BackupError, BackupPart, BackupReader, UnstoredChanges};
+use crate::raft_types::{LogId, Membership, StoredMembership, Vote};
+use crate::storage::checkpoint::{self, StateCheckpoint};
 use crate::storage::fault::{At, Doing, StoreError};
-use crate::storage::flusher::{Change, Waiter};
-use crate::storage::folder::{self, Paths};
+use crate::storage::flusher::{DurableChange, FlushWaiter};
+use crate::storage::folder::{self, DirectoryPaths};
 use crate::storage::store::{SharedMachine, Store, StoreConfig};
 use crate::storage::{lineage, log, snapshot};
 use openraft::BasicNode;
@@ -62,7 +62,7 @@ impl NewDirectory {
         let root = config.dir.clone();
         folder::create_dir(&root)?;
         refuse_contents(&root)?;
-        let lock = folder::lock(&Paths::new(&root))?;
+        let lock = folder::lock(&DirectoryPaths::new(&root))?;
         // Another process may have filled the directory before the lock was taken.
         refuse_contents(&root)?;
         remove_unfinished(&root)?;
@@ -84,7 +84,7 @@ impl NewDirectory {
     pub(crate) fn fill(
         &self,
         blank: SharedMachine,
-        (mut backup, changes): (Reader<'_>, &Changes),
+        (mut backup, changes): (BackupReader<'_>, &UnstoredChanges),
         (index, digest): (u64, u128),
         members: BTreeMap<u64, String>,
     ) -> Result<(), BackupError> {
@@ -97,21 +97,21 @@ impl NewDirectory {
         let membership = Membership::new(vec![voters], nodes.collect::<BTreeMap<_, _>>())
             .map_err(|error| BackupError::Refused(format!("`member`: {error}")))?;
         let id = LogId::new_term_index(TERM, index);
-        let mut first = Checkpoint {
+        let mut first = StateCheckpoint {
             applied: Some(id),
             membership: StoredMembership::new(Some(id), membership),
             digest,
-            ..Checkpoint::default()
+            ..StateCheckpoint::default()
         };
         let parts = std::iter::from_fn(|| backup.next_part().transpose());
         changes.apply_to(parts, |part| {
             match part {
-                Part::State(key, content) => {
+                BackupPart::State(key, content) => {
                     let key = checkpoint::state_key(first.generation, &key);
                     let value = checkpoint::wrap_state(&key, &content)?;
                     shared.state.insert(key, value).doing("write to")?;
                 }
-                Part::Audit(number, content) => {
+                BackupPart::Audit(number, content) => {
                     checkpoint::put_audit(&shared.audit, number, &content)?;
                     first.audit_head = Some(number);
                 }
@@ -127,7 +127,7 @@ impl NewDirectory {
         let (waiter, mut synced) = tokio::sync::oneshot::channel();
         shared
             .flusher
-            .submit(Change::Vote(vote), Waiter::Caller(waiter));
+            .submit(DurableChange::Vote(vote), FlushWaiter::Caller(waiter));
         rounds.turn();
         let synced = synced.try_recv().map_err(io::Error::other);
         Ok(synced.and_then(|it| it).at("sync", &self.staging.dir)?)

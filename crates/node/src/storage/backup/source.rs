@@ -1,11 +1,11 @@
 //! Reads everything that a backup holds from a running store, or from a stopped data directory.
 
-use super::{BackupError, Header, Part, Writer};
-use crate::storage::checkpoint::{self, Checkpoint};
+use super::{BackupError, BackupPart, BackupWriter, Header};
+use crate::storage::checkpoint::{self, StateCheckpoint};
 use crate::storage::fault::{At, Doing, StoreError};
-use crate::storage::folder::{self, Paths};
+use crate::storage::folder::{self, DirectoryPaths};
 use crate::storage::machine::Machine;
-use crate::storage::store::{Shared, SharedMachine, Store, StoreConfig};
+use crate::storage::store::{SharedMachine, Store, StoreConfig, StoreShared};
 use crate::storage::{log, record};
 use openraft::EntryPayload;
 use std::collections::BTreeMap;
@@ -15,13 +15,13 @@ use std::path::Path;
 
 /// What a machine has changed since its records were stored.
 #[derive(Default)]
-pub(crate) struct Changes {
+pub(crate) struct UnstoredChanges {
     /// The new content of each changed record, or `None` if it was removed.
     records: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     audit: Vec<(u64, Vec<u8>)>,
 }
 
-impl Changes {
+impl UnstoredChanges {
     pub(crate) fn take_from(machine: &mut dyn Machine) -> Self {
         Self {
             records: machine.take_dirty().into_iter().collect(),
@@ -32,45 +32,45 @@ impl Changes {
     /// Passes on the stored parts as they are after the changes: first the state, then the audit log.
     pub(super) fn apply_to<E>(
         &self,
-        stored: impl Iterator<Item = Result<Part, E>>,
-        mut each: impl FnMut(Part) -> Result<(), E>,
+        stored: impl Iterator<Item = Result<BackupPart, E>>,
+        mut each: impl FnMut(BackupPart) -> Result<(), E>,
     ) -> Result<(), E> {
         // The changed records come first. They include the one with the machine's version, which a
         // reader should see before any record that it may not know.
         for (key, content) in &self.records {
             if let Some(content) = content {
-                each(Part::State(key.clone(), content.clone()))?;
+                each(BackupPart::State(key.clone(), content.clone()))?;
             }
         }
         for part in stored {
             match part? {
-                Part::State(key, _) if self.records.contains_key(&key) => {}
+                BackupPart::State(key, _) if self.records.contains_key(&key) => {}
                 part => each(part)?,
             }
         }
         let mut audit = self.audit.iter();
-        audit.try_for_each(|(number, entry)| each(Part::Audit(*number, entry.clone())))
+        audit.try_for_each(|(number, entry)| each(BackupPart::Audit(*number, entry.clone())))
     }
 }
 
 /// The records of a checkpoint and its audit entries. The checkpoint must not change meanwhile.
 fn stored_parts(
-    shared: &Shared,
-    frozen: &Checkpoint,
-) -> impl Iterator<Item = Result<Part, StoreError>> {
+    shared: &StoreShared,
+    frozen: &StateCheckpoint,
+) -> impl Iterator<Item = Result<BackupPart, StoreError>> {
     let state = checkpoint::records(&shared.state, frozen.generation);
     let end = frozen.audit_head.map_or(0, |head| head.saturating_add(1));
     let audit = shared.audit.range(..end.to_be_bytes()).map(|item| {
         let (key, value) = item.doing("read from")?;
         let number = log::index_of(&key)?;
         let content = record::unwrap(&key, &value, || checkpoint::audit_name(number))?;
-        Ok(Part::Audit(number, content.to_vec()))
+        Ok(BackupPart::Audit(number, content.to_vec()))
     });
-    let state = state.map(|item| item.map(|(key, content)| Part::State(key, content)));
+    let state = state.map(|item| item.map(|(key, content)| BackupPart::State(key, content)));
     state.chain(audit)
 }
 
-fn header(shared: &Shared, digest: u128, confirmed: bool) -> Header {
+fn header(shared: &StoreShared, digest: u128, confirmed: bool) -> Header {
     Header {
         cluster: shared.identity.cluster.clone(),
         node: shared.identity.node,
@@ -97,7 +97,7 @@ impl Store {
         // A checkpoint that fails has taken changes from the machine that are now stored nowhere.
         checkpoint::write(shared, &mut gate).inspect_err(|error| shared.fail(error))?;
         let header = header(shared, gate.current.digest, confirmed);
-        let mut writer = Writer::new((&file, &path), &header, progress)?;
+        let mut writer = BackupWriter::new((&file, &path), &header, progress)?;
         stored_parts(shared, &gate.current).try_for_each(|part| writer.add(&part?))?;
         writer.finish()?;
         Ok(file)
@@ -110,14 +110,14 @@ impl Store {
 /// included. It is not stored, so the node can still return to its cluster.
 pub(crate) struct Stopped {
     store: Store,
-    frozen: Checkpoint,
-    changes: Changes,
+    frozen: StateCheckpoint,
+    changes: UnstoredChanges,
     pub(crate) header: Header,
 }
 
 impl Stopped {
     pub(crate) fn open(dir: &Path, machine: SharedMachine) -> Result<Self, BackupError> {
-        let Some((identity, _)) = folder::read_identity(&Paths::new(dir))? else {
+        let Some((identity, _)) = folder::read_identity(&DirectoryPaths::new(dir))? else {
             return Err(BackupError::Refused(format!(
                 "{} is not the data directory of a node, because it has no file `identity`",
                 dir.display()
@@ -145,7 +145,7 @@ impl Stopped {
             }
         }
         let header = header(&shared, machine.digest(), false);
-        let changes = Changes::take_from(&mut *machine);
+        let changes = UnstoredChanges::take_from(&mut *machine);
         Ok(Self {
             store,
             frozen,
@@ -157,7 +157,7 @@ impl Stopped {
     /// Passes on all state records, and then the audit entries in order.
     pub(crate) fn each(
         &self,
-        each: impl FnMut(Part) -> Result<(), BackupError>,
+        each: impl FnMut(BackupPart) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
         let shared = self.store.halves().1.shared;
         let stored = stored_parts(&shared, &self.frozen).map(|part| Ok(part?));

@@ -11,9 +11,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 use tollgate_node::raft::message::{self, SnapshotAnswer, SnapshotStart};
-use tollgate_node::raft::types::Snapshot;
 use tollgate_node::raft::{CallError, Peer, Transport};
-use tollgate_node::storage::SnapshotFile;
+use tollgate_node::storage::{Snapshot, SnapshotFile};
 use tollgate_wire::frame::Class;
 use tollgate_wire::quic::IDLE_TIMEOUT;
 

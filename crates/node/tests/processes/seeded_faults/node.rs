@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex, RwLock};
 use openraft::storage::RaftLogStorage;
 use tokio::time::sleep;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_node::consensus::Consensus;
-use tollgate_node::raft::{Hooks, RaftNode, Settings};
+use tollgate_node::raft::consensus::Consensus;
+use tollgate_node::raft::{RaftHooks, RaftNode, RaftSettings};
 use tollgate_node::storage::{
-    Change, Machine, Records, RestoreError, Rounds, Store, StoreConfig, of_one_kind,
+    FlushRounds, Machine, MachineRestoreError, RecordChange, Store, StoreConfig, StoredRecords,
+    of_one_kind,
 };
 
 use crate::seeded_faults::chance::Chance;
@@ -79,13 +80,13 @@ impl Node {
         };
         // Build a snapshot every hundred entries, even if a follower lags, so that runs exercise
         // them.
-        let settings = Settings {
+        let settings = RaftSettings {
             snapshot_entries: 100,
             keep_entries: 20,
             put_off_max: 1,
-            ..Settings::default()
+            ..RaftSettings::default()
         };
-        let hooks = Hooks {
+        let hooks = RaftHooks {
             time: Arc::new(|| LedgerTime(1)),
             on_confirm: Arc::new(|_, question| question.to_vec()),
         };
@@ -123,7 +124,12 @@ impl Node {
 }
 
 /// The disk: makes stable what waits for it, every few milliseconds, and is stuck now and then.
-async fn spin(mut disk: Rounds, mut chance: Chance, network: Network, lies_about: Option<PathBuf>) {
+async fn spin(
+    mut disk: FlushRounds,
+    mut chance: Chance,
+    network: Network,
+    lies_about: Option<PathBuf>,
+) {
     while disk.turn() {
         let is_stuck = network.is_rough() && chance.one_in(300);
         sleep(chance.ms(if is_stuck { 50..=600 } else { 1..=6 })).await;
@@ -208,7 +214,7 @@ impl Machine for Watched {
         self.toy.digest()
     }
 
-    fn take_dirty(&mut self) -> Vec<Change> {
+    fn take_dirty(&mut self) -> Vec<RecordChange> {
         self.toy.take_dirty()
     }
 
@@ -216,7 +222,11 @@ impl Machine for Watched {
         self.toy.take_audit()
     }
 
-    fn restore(&mut self, records: Records<'_>, digest: u128) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        records: StoredRecords<'_>,
+        digest: u128,
+    ) -> Result<(), MachineRestoreError> {
         self.toy.restore(records, digest)
     }
 

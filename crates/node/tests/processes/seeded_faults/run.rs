@@ -10,8 +10,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use tollgate_node::consensus::{Consensus, PROPOSE_DEADLINE};
-use tollgate_node::raft::ProposeError;
+use tollgate_node::raft::RaftProposeError;
+use tollgate_node::raft::consensus::{Consensus, PROPOSE_DEADLINE};
 use tollgate_node::storage::Machine;
 
 use crate::seeded_faults::chance::Chance;
@@ -295,7 +295,7 @@ async fn propose(network: Network, node: Node, key: String) -> (String, Told) {
         // A reply from a process that has lost power never reaches its client.
         _ if !network.lives(node.id, node.life) => Told::Unknown,
         Ok(Ok(_)) => Told::Applied,
-        Ok(Err(ProposeError::UnknownFate(_))) => Told::Unknown,
+        Ok(Err(RaftProposeError::UnknownFate(_))) => Told::Unknown,
         Ok(Err(error)) => Told::NotTaken(error.to_string()),
         Err(_) => panic!("node {} answered nothing in time", node.id),
     };

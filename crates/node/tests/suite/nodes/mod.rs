@@ -19,9 +19,9 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_node::consensus::{Consensus, Standing};
+use tollgate_node::raft::consensus::{Consensus, RaftStatus};
 use tollgate_node::raft::quic::Peers;
-use tollgate_node::raft::{CallError, Hooks, Peer, RaftNode, Settings, Transport};
+use tollgate_node::raft::{CallError, Peer, RaftHooks, RaftNode, RaftSettings, Transport};
 use tollgate_node::storage::{Machine, SnapshotFile, Store, StoreConfig, StoreError};
 use tollgate_ports::Ports;
 use tollgate_wire::certs::{Authority, Validity};
@@ -133,7 +133,7 @@ pub struct Node {
 /// A cluster and what it is started from.
 pub struct Cluster {
     root: tempfile::TempDir,
-    settings: Settings,
+    settings: RaftSettings,
     members: BTreeMap<u64, String>,
     _ports: Ports,
     cuts: Cuts,
@@ -145,7 +145,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts nodes 1 to `size` and makes them one cluster.
-    pub async fn start(size: u64, settings: Settings) -> Self {
+    pub async fn start(size: u64, settings: RaftSettings) -> Self {
         let root = tempfile::tempdir().unwrap();
         let certs = root.path().join("certs");
         let authority = Authority::create(&certs, "test", Validity::days(2), false).unwrap();
@@ -218,7 +218,7 @@ impl Cluster {
             snapshots: self.snapshots.clone(),
         });
         let broken = self.clocks_broken.clone();
-        let hooks = Hooks {
+        let hooks = RaftHooks {
             time: Arc::new(move || {
                 assert!(!broken.load(Ordering::Relaxed), "the clock is broken");
                 LedgerTime(1)
@@ -302,7 +302,7 @@ impl Cluster {
         self.cuts.lock().unwrap().clear();
     }
 
-    pub fn standing(&self, node: u64) -> Standing {
+    pub fn standing(&self, node: u64) -> RaftStatus {
         self.node(node).raft.standing().borrow().clone()
     }
 

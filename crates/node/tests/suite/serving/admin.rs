@@ -4,7 +4,7 @@ use super::catalog;
 use super::cluster::Cluster;
 use serde_json::json;
 use std::time::Duration;
-use tollgate_core::catalog::OVERLAP_MS_MAX;
+use tollgate_core::model::catalog::OVERLAP_MS_MAX;
 use tollgate_wire::identity::Role;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

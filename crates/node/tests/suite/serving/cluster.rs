@@ -199,7 +199,7 @@ impl Cluster {
         &self,
         node: u64,
         text: &str,
-    ) -> Result<ServerConfig, tollgate_node::config::ConfigError> {
+    ) -> Result<ServerConfig, tollgate_node::config::NodeConfigError> {
         let path = self.home.path().join(format!("node-{node}.toml"));
         std::fs::write(&path, text).unwrap();
         ServerConfig::load(&path)

@@ -148,7 +148,7 @@ impl Edge {
     /// keepalive before it was sent.
     pub(crate) async fn keepalive(&mut self) -> Option<u64> {
         let revision = Revision::default();
-        let sent = tollgate_node::clock::mono();
+        let sent = tollgate_node::base::clock::mono();
         self.say(&EdgeMessage::Keepalive {
             boot: self.boot,
             sent_mark: 42,
@@ -201,7 +201,7 @@ impl Edge {
             void: true,
             demand: 3600,
             cost: 1,
-            clump: 1,
+            batch: 1,
             urgent: true,
             pressed: false,
             needs_share: false,

@@ -6,7 +6,7 @@ use super::{catalog, with_key, with_key_of};
 use serde_json::{Value, json};
 use tollgate_core::base::ids::Seq;
 use tollgate_core::protocol::command::ReportReply;
-use tollgate_node::fatal::EXIT_REMOVED;
+use tollgate_node::base::fatal::EXIT_REMOVED;
 use tollgate_node::server::Server;
 
 /// Asks node after node until one leads and answers.

@@ -24,7 +24,7 @@ mod write_off;
 use cluster::{Cluster, eventually};
 use serde_json::json;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::catalog::Allowance;
+use tollgate_core::model::catalog::Allowance;
 use tollgate_core::protocol::command::ReportReply;
 use tollgate_core::protocol::message::{LeaseState, NodeMessage, ResolveOutcome};
 

@@ -3,7 +3,7 @@
 use crate::serving::cluster::soon;
 use crate::serving::with_key_of;
 use serde_json::json;
-use tollgate_core::catalog::Allowance;
+use tollgate_core::model::catalog::Allowance;
 use tollgate_core::protocol::message::ResolveOutcome;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,10 +12,10 @@ use std::sync::{Arc, RwLock};
 
 use openraft::storage::{RaftLogStorageExt, RaftStateMachine};
 use openraft::{EntryPayload, StorageError};
-use tollgate_node::raft::types::{Entry, LogId, TypeConfig};
+use tollgate_node::raft_types::{LogId, RaftEntry, TypeConfig};
 use tollgate_node::storage::{
-    Change, Identity, LogStore, Machine, Records, RestoreError, StateStore, Store, StoreConfig,
-    StoreError, of_one_kind,
+    DirectoryIdentity, LogStore, Machine, MachineRestoreError, RecordChange, StateStore, Store,
+    StoreConfig, StoreError, StoredRecords, of_one_kind,
 };
 
 /// Every so many batches leave an audit entry.
@@ -98,7 +98,7 @@ impl Machine for Toy {
         self.digest
     }
 
-    fn take_dirty(&mut self) -> Vec<Change> {
+    fn take_dirty(&mut self) -> Vec<RecordChange> {
         let dirty = std::mem::take(&mut self.dirty);
         dirty
             .into_iter()
@@ -113,14 +113,18 @@ impl Machine for Toy {
         std::mem::take(&mut self.audit)
     }
 
-    fn restore(&mut self, records: Records<'_>, digest: u128) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        records: StoredRecords<'_>,
+        digest: u128,
+    ) -> Result<(), MachineRestoreError> {
         let mut fresh = Self::default();
         for record in records {
             let (key, value) = record?;
             fresh.put(&key, &value);
         }
         if fresh.digest != digest {
-            return Err(RestoreError::Digest {
+            return Err(MachineRestoreError::Digest {
                 found: fresh.digest,
                 expected: digest,
             });
@@ -139,8 +143,8 @@ impl Machine for Toy {
     }
 }
 
-pub fn identity(node: u64) -> Identity {
-    Identity {
+pub fn identity(node: u64) -> DirectoryIdentity {
+    DirectoryIdentity {
         cluster: "test".into(),
         incarnation: 1,
         node,
@@ -159,13 +163,13 @@ pub fn open(dir: &Path, node: u64) -> Result<(Store, Arc<RwLock<Toy>>), StoreErr
 }
 
 /// A normal entry of term 1 that writes one cell.
-pub fn entry(index: u64, key: &str, value: &[u8]) -> Entry {
+pub fn entry(index: u64, key: &str, value: &[u8]) -> RaftEntry {
     entry_of(1, index, key, value)
 }
 
 /// A normal entry of some term.
-pub fn entry_of(term: u64, index: u64, key: &str, value: &[u8]) -> Entry {
-    Entry {
+pub fn entry_of(term: u64, index: u64, key: &str, value: &[u8]) -> RaftEntry {
+    RaftEntry {
         log_id: log_id(term, index),
         payload: EntryPayload::Normal(batch(key, value).into()),
     }
@@ -178,13 +182,13 @@ pub fn log_id(term: u64, index: u64) -> LogId {
 /// Appends and waits until it is acknowledged.
 pub async fn append(
     log: &mut LogStore,
-    entries: Vec<Entry>,
+    entries: Vec<RaftEntry>,
 ) -> Result<(), StorageError<TypeConfig>> {
     log.blocking_append(entries).await
 }
 
 /// Applies entries as openraft does when no caller waits for the replies.
-pub async fn apply(state: &mut StateStore, entries: Vec<Entry>) -> std::io::Result<()> {
+pub async fn apply(state: &mut StateStore, entries: Vec<RaftEntry>) -> std::io::Result<()> {
     state
         .apply(futures::stream::iter(
             entries.into_iter().map(|entry| Ok((entry, None))),
@@ -199,7 +203,7 @@ pub struct Replicated(pub Toy);
 impl Machine for Replicated {
     fn apply(&mut self, index: u64, batch: &[u8]) -> Vec<Vec<u8>> {
         let mut room = Vec::new();
-        let batch = tollgate_node::batch::Batch::unpack(batch, &mut room).unwrap();
+        let batch = tollgate_node::raft_types::batch::Batch::unpack(batch, &mut room).unwrap();
         let commands = batch.commands.into_iter();
         commands
             .flat_map(|command| {
@@ -213,7 +217,7 @@ impl Machine for Replicated {
         self.0.digest()
     }
 
-    fn take_dirty(&mut self) -> Vec<Change> {
+    fn take_dirty(&mut self) -> Vec<RecordChange> {
         self.0.take_dirty()
     }
 
@@ -221,7 +225,11 @@ impl Machine for Replicated {
         self.0.take_audit()
     }
 
-    fn restore(&mut self, records: Records<'_>, digest: u128) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        records: StoredRecords<'_>,
+        digest: u128,
+    ) -> Result<(), MachineRestoreError> {
         self.0.restore(records, digest)
     }
 

@@ -1,6 +1,6 @@
 //! Options of the commands that control access to the admin API.
 
-use super::{Change, Reach};
+use super::{ChangeArgs, ConnectionArgs};
 use crate::cli::host::HostPort;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -9,12 +9,12 @@ use tollgate_wire::identity::Role;
 
 /// The subcommands of `token`.
 #[derive(Debug, Subcommand)]
-pub enum Token {
+pub enum TokenCommand {
     /// Create a token and print it. It is shown only once.
     ///
     /// The token belongs to the person who creates it. An admin may create tokens of any role, and
     /// everybody else tokens of their own role.
-    Create(NewToken),
+    Create(NewTokenArgs),
     /// List the tokens, without their secrets.
     List {
         /// Also show tokens that have expired or were revoked.
@@ -22,7 +22,7 @@ pub enum Token {
         all: bool,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Revoke a token, and every token that was created with it.
     Revoke {
@@ -30,17 +30,17 @@ pub enum Token {
         id: String,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
 }
 
 /// Options of `token create`. Here `--role` is the role of the new token, so the command has
 /// connection options of its own.
 #[derive(Debug, Args)]
-pub struct NewToken {
+pub struct NewTokenArgs {
     /// What the token is for, such as ci.
     #[arg(long)]
     pub name: String,
@@ -74,11 +74,11 @@ pub struct NewToken {
     pub token_file: Option<PathBuf>,
 }
 
-impl NewToken {
+impl NewTokenArgs {
     /// The connection to the admin API.
     #[must_use]
-    pub fn reach(&self) -> Reach {
-        Reach {
+    pub fn reach(&self) -> ConnectionArgs {
+        ConnectionArgs {
             addr: self.addr.clone(),
             tls_dir: self.tls_dir.clone(),
             admin: self.admin.clone(),
@@ -98,7 +98,7 @@ pub enum Approval {
         all: bool,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Show a change request with its diff.
     Show {
@@ -106,7 +106,7 @@ pub enum Approval {
         id: u64,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Approve another person's change, which applies it.
     ///
@@ -118,7 +118,7 @@ pub enum Approval {
     ///
     /// While any kind needs approval, changing the policy does too. Make sure that two people have
     /// admin certificates before you set one.
-    Policy(Policy),
+    Policy(PolicyArgs),
 }
 
 /// Options of `change approve` and `change reject`.
@@ -128,15 +128,15 @@ pub struct Decide {
     pub id: u64,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// Options of `change policy`.
 #[derive(Debug, Args)]
-pub struct Policy {
+pub struct PolicyArgs {
     /// Replace the policy with these kinds, separated by commas: plans, routes, customers, licenses,
     /// keys, identity_providers, seats, credits, write_offs, billing, delivery and tokens.
     #[arg(
@@ -158,18 +158,18 @@ pub struct Policy {
     pub idempotency_key: Option<String>,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// Options of `audit access`.
 #[derive(Debug, Args)]
-pub struct AccessReview {
+pub struct AccessReviewArgs {
     /// Print the review as a file of this format instead of a table.
     #[arg(long, value_enum)]
     pub format: Option<ReviewFormat>,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The file formats of an access review.

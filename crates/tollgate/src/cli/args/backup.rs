@@ -1,12 +1,12 @@
 //! The options of `tollgate backup`.
 
-use super::Reach;
+use super::ConnectionArgs;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
 /// The subcommands of `tollgate backup`.
 #[derive(Debug, Subcommand)]
-pub enum Backup {
+pub enum BackupCommand {
     /// Save a backup of a running cluster, or of a stopped node.
     ///
     /// It holds the catalog, the balances, the statements, the usage records and the audit log, but
@@ -19,7 +19,7 @@ pub enum Backup {
         data_dir: Option<PathBuf>,
         /// How to reach the cluster.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Verify a backup, and show what it holds and what a restore of it would lose.
     Inspect(BackupFile),

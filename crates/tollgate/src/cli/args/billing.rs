@@ -1,12 +1,12 @@
 //! Options of `credit` and `events`.
 
-use super::{Change, Reach};
+use super::{ChangeArgs, ConnectionArgs};
 use clap::{Args, Subcommand};
 use tollgate_core::protocol::credit::{Expiry, ExpiryError};
 
 /// The subcommands of `credit`.
 #[derive(Debug, Subcommand)]
-pub enum Credit {
+pub enum CreditCommand {
     /// Give a license prepaid units, which are spent after its quota and before any overage.
     ///
     /// Credits last across windows. They extend the quota of the license's plan that counts the
@@ -28,10 +28,10 @@ pub enum Credit {
         expires: Option<String>,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// List credits, with the units that are spent, held for leases, and free.
     List {
@@ -43,7 +43,7 @@ pub enum Credit {
         license: Option<String>,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
 }
 
@@ -63,5 +63,5 @@ pub struct Events {
     pub customer: Option<String>,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }

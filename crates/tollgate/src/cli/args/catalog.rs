@@ -1,6 +1,6 @@
 //! Options of the commands that manage the catalog: `apply`, `export`, `import` and `key`.
 
-use super::{Change, Overlap, Reach};
+use super::{ChangeArgs, ConnectionArgs, Overlap};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use std::path::PathBuf;
     .required(false)
     .required_unless_present("dry_run")
     .default_value_if("dry_run", "true", "a dry run")))]
-pub struct Apply {
+pub struct ApplyArgs {
     /// The catalog file. It is read as JSON if its name ends in .json, and as TOML otherwise.
     #[arg(long, short = 'f')]
     pub file: PathBuf,
@@ -19,10 +19,10 @@ pub struct Apply {
     pub dry_run: bool,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// Options of `export`.
@@ -42,12 +42,12 @@ pub struct Export {
     pub allow_changes: bool,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The subcommands of `import`.
 #[derive(Debug, Subcommand)]
-pub enum Import {
+pub enum ImportCommand {
     /// Print the routes and scopes of an OpenAPI 3 or Swagger 2.0 document as a catalog file.
     ///
     /// Each operation becomes a route. The file also has a plan with all scopes, so that it can be
@@ -64,7 +64,7 @@ pub enum Import {
 
 /// The subcommands of `key`.
 #[derive(Debug, Subcommand)]
-pub enum Key {
+pub enum KeyCommand {
     /// Create a key. Its secret is shown only once.
     Create {
         /// The license that the key belongs to.
@@ -89,10 +89,10 @@ pub enum Key {
         signing: Option<String>,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Rotate a key with an overlap, so the old secret keeps working for a while.
     ///
@@ -107,10 +107,10 @@ pub enum Key {
         overlap: Overlap,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Revoke a key permanently. Connected edges refuse it within a second.
     Revoke {
@@ -119,19 +119,19 @@ pub enum Key {
         id: String,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// List keys.
     List {
         /// The filters to apply.
         #[command(flatten)]
-        of: Keys,
+        of: KeysArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Suspend a key. Edges refuse it as revoked until it is resumed.
     Suspend {
@@ -140,10 +140,10 @@ pub enum Key {
         id: String,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Let a suspended key work again.
     Resume {
@@ -152,10 +152,10 @@ pub enum Key {
         id: String,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Import the keys of another system, so that its customers can keep them.
     ///
@@ -182,10 +182,10 @@ pub struct KeyImport {
     pub options: KeyFileOptions,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The options of `key import` that say how its file is read.
@@ -213,7 +213,7 @@ pub enum DateOrder {
 
 /// The filters of `key list`.
 #[derive(Debug, Args)]
-pub struct Keys {
+pub struct KeysArgs {
     /// List only the keys of this customer.
     #[arg(long)]
     pub customer: Option<String>,

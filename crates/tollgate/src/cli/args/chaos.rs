@@ -1,6 +1,6 @@
 //! Options of `chaos`.
 
-use super::{Reach, duration, explain};
+use super::{ConnectionArgs, duration, explain};
 use crate::cli::host::HostPort;
 use clap::Args;
 use std::path::PathBuf;
@@ -39,5 +39,5 @@ pub struct Chaos {
     pub dry_run: bool,
     /// How to connect to the admin API. `--addr` should name every node.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }

@@ -1,7 +1,7 @@
 //! Options of the commands that set up and run a cluster: `demo`, `server`, `edge`, `certs`, `node`,
 //! `cluster` and `status`.
 
-use super::{Change, ClusterInit, Reach, duration};
+use super::{ChangeArgs, ClusterInit, ConnectionArgs, duration};
 use crate::cli::settings::NO_FILE;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -42,7 +42,7 @@ pub struct Config {
 
 /// Options of `server`.
 #[derive(Debug, Args)]
-pub struct Server {
+pub struct ServerArgs {
     /// The node's configuration file.
     #[command(flatten)]
     pub file: Config,
@@ -106,7 +106,7 @@ pub struct Certs {
 
 /// The subcommands of `node`.
 #[derive(Debug, Subcommand)]
-pub enum Node {
+pub enum NodeCommand {
     /// Add a new node to the cluster.
     ///
     /// The node must never have been a member. Start it with its own id, addresses and certificate
@@ -121,10 +121,10 @@ pub enum Node {
         node: NewNode,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API. The leader must be among the addresses.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Move a node's slots and leadership to other nodes, for example before maintenance.
     ///
@@ -135,10 +135,10 @@ pub enum Node {
         id: u64,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API. The leader must be among the addresses.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Put a drained node back in service, so that it gets its part of the slots again.
     Resume {
@@ -146,10 +146,10 @@ pub enum Node {
         id: u64,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API. The leader must be among the addresses.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Remove a node permanently, whether it is running or lost.
     ///
@@ -159,16 +159,16 @@ pub enum Node {
         id: u64,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API. The leader must be among the addresses.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
 }
 
 /// The subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
-pub enum Cluster {
+pub enum ClusterCommand {
     /// Raise the cluster version after every node has been upgraded.
     ///
     /// This turns on the features of the new release. Every member must be running and support the
@@ -177,10 +177,10 @@ pub enum Cluster {
     Upgrade {
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API. The leader must be among the addresses.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Write the certificates and configuration files of a new cluster.
     ///
@@ -213,10 +213,10 @@ impl FromStr for NewNode {
 
 /// Options of `status`.
 #[derive(Debug, Args)]
-pub struct Status {
+pub struct StatusArgs {
     /// The connection to the admin API. Every address is queried.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
     /// Wait until every given node is in service, for one minute or for the given time, such as 5m.
     ///
     /// A node is in service when it votes, is in contact with a majority, and has slots or is

@@ -19,7 +19,7 @@ pub struct Admin {
 
 /// The options that say how to connect to the admin API.
 #[derive(Debug, Args, Clone)]
-pub struct Reach {
+pub struct ConnectionArgs {
     /// The admin addresses of the nodes (host:port), which are tried in order until one responds.
     /// The default is the `tollgate dev` that runs in this directory.
     #[arg(long, env = "TOLLGATE_ADDR", value_delimiter = ',')]
@@ -41,7 +41,7 @@ pub struct Reach {
 
 /// The options of every command that changes the cluster.
 #[derive(Debug, Args, Clone)]
-pub struct Change {
+pub struct ChangeArgs {
     /// The reason for the change, which is recorded in the audit log.
     #[arg(long)]
     pub reason: String,

@@ -1,12 +1,12 @@
 //! Options of `sink` and `webhook`.
 
-use super::{Change, Reach};
+use super::{ChangeArgs, ConnectionArgs};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
 /// The subcommands of `sink`.
 #[derive(Debug, Subcommand)]
-pub enum Sink {
+pub enum SinkCommand {
     /// Start pushing usage to a billing system. The usage of test keys is never pushed.
     Create {
         /// The URL that records are posted to.
@@ -39,7 +39,7 @@ pub enum Sink {
     },
     /// The subcommands that webhooks have too.
     #[command(flatten)]
-    Common(Destination),
+    Common(DestinationCommand),
 }
 
 /// The options of both `sink create` and `sink update`.
@@ -69,10 +69,10 @@ pub struct SinkSettings {
     pub skip_unmapped: Option<bool>,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
@@ -84,7 +84,7 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 
 /// The subcommands of `webhook`.
 #[derive(Debug, Subcommand)]
-pub enum Webhook {
+pub enum WebhookCommand {
     /// Start sending events to an endpoint, and print the secret that they are signed with.
     Create {
         /// The URL that events are posted to.
@@ -114,7 +114,7 @@ pub enum Webhook {
     },
     /// The subcommands that sinks have too.
     #[command(flatten)]
-    Common(Destination),
+    Common(DestinationCommand),
 }
 
 /// The options of both `webhook create` and `webhook update`.
@@ -131,20 +131,20 @@ pub struct WebhookSettings {
     pub secret_file: Option<PathBuf>,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The subcommands that `sink` and `webhook` have in common.
 #[derive(Debug, Subcommand)]
-pub enum Destination {
+pub enum DestinationCommand {
     /// List them, with their lag and their last errors.
     List {
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Show the settings and the progress of one.
     Get {
@@ -152,47 +152,47 @@ pub enum Destination {
         id: String,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Stop sending. What is not delivered is kept.
-    Pause(DestinationChange),
+    Pause(DestinationChangeArgs),
     /// Continue sending from where it was paused.
-    Resume(DestinationChange),
+    Resume(DestinationChangeArgs),
     /// Delete one. What it has not received yet is never sent.
-    Delete(DestinationChange),
+    Delete(DestinationChangeArgs),
     /// List what was rejected and set aside, with the reasons.
     Rejected {
         /// The id of the sink or webhook.
         id: String,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Send again what was rejected.
-    Retry(Selection),
+    Retry(SelectionArgs),
     /// Give up on what was rejected. The audit log records the numbers.
-    Discard(Selection),
+    Discard(SelectionArgs),
 }
 
 /// The options of a change that needs nothing but an id.
 #[derive(Debug, Args)]
-pub struct DestinationChange {
+pub struct DestinationChangeArgs {
     /// The id of the sink or webhook.
     pub id: String,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The options of `retry` and `discard`.
 #[derive(Debug, Args)]
-pub struct Selection {
+pub struct SelectionArgs {
     /// The sink or webhook.
     #[command(flatten)]
-    pub destination: DestinationChange,
+    pub destination: DestinationChangeArgs,
     /// The numbers that `rejected` shows.
     #[arg(long, value_delimiter = ',', required_unless_present = "all")]
     pub numbers: Option<Vec<u64>>,

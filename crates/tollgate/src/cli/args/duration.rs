@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 use tollgate_core::backtest::order::REORDER_S_MAX;
-use tollgate_core::catalog::OVERLAP_MS_MAX;
+use tollgate_core::model::catalog::OVERLAP_MS_MAX;
 
 /// How long the old secret of a rotated key stays valid, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,7 +94,7 @@ fn parse(text: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::{Cli, Command};
+    use crate::cli::args::{Cli, CliCommand};
     use clap::Parser;
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
         let parsed = |text| {
             let cli = Cli::try_parse_from(["tollgate", "server", "--clock-ahead", text, "-c", "x"]);
             match cli.ok()?.command {
-                Command::Server(server) => Some(server.clock_ahead),
+                CliCommand::Server(server) => Some(server.clock_ahead),
                 _ => None,
             }
         };

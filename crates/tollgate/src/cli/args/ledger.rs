@@ -1,14 +1,14 @@
 //! Options of the commands that work on the ledger's records: `usage`, `accounts`, `write-off` and
 //! `audit`.
 
-use super::{Change, Reach};
+use super::{ChangeArgs, ConnectionArgs};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
 /// Options of `usage`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub struct Usage {
+pub struct UsageArgs {
     /// The subcommand to run. Without one, the usage is shown.
     #[command(subcommand)]
     pub command: Option<super::UsageCommand>,
@@ -27,12 +27,12 @@ pub struct Usage {
     pub to: Option<String>,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// Options of `accounts`.
 #[derive(Debug, Args)]
-pub struct Accounts {
+pub struct AccountsArgs {
     /// Show only the accounts of this customer.
     #[arg(long)]
     pub customer: Option<String>,
@@ -44,12 +44,12 @@ pub struct Accounts {
     pub lost: bool,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// Options of `write-off`.
 #[derive(Debug, Args)]
-pub struct WriteOff {
+pub struct WriteOffArgs {
     /// The account's name as `accounts` prints it, such as live/acme/-/customer/calls/open.
     #[arg(required_unless_present = "lost")]
     pub account: Option<String>,
@@ -65,10 +65,10 @@ pub struct WriteOff {
     pub customer: Option<String>,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API. Without --lost, the account's issuer must be among the addresses.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The subcommands of `audit`.
@@ -81,7 +81,7 @@ pub enum Audit {
         limit: u64,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Export the whole log to a file, and print an anchor for `audit verify`.
     ///
@@ -92,7 +92,7 @@ pub enum Audit {
         file: PathBuf,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Verify that no entry was altered, removed or reordered, and print an anchor.
     ///
@@ -113,15 +113,15 @@ pub enum Audit {
         public_key: Option<String>,
         /// The connection to the admin API. Every address is queried, unless a file is given.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Print a signed checkpoint of the log as one line of JSON.
     ///
     /// Append it regularly to a file outside the cluster. `audit verify --checkpoints` then shows
     /// that the log was neither rewritten nor cut short since.
-    Checkpoint(Reach),
+    Checkpoint(ConnectionArgs),
     /// Print the public key that verifies this cluster's checkpoints.
-    PublicKey(Reach),
+    PublicKey(ConnectionArgs),
     /// Export an access review: every admin token, and every certificate that has been used.
-    Access(super::AccessReview),
+    Access(super::AccessReviewArgs),
 }

@@ -19,31 +19,38 @@ mod seat;
 mod statement;
 mod traffic;
 
-pub use access::{AccessReview, Approval, Decide, NewToken, Policy, ReviewFormat, Token};
-pub use backup::{Backup, BackupFile};
-pub use billing::{Credit, Events};
-pub use catalog::{Apply, DateOrder, Export, Import, Key, KeyFileOptions, KeyImport, Keys};
+pub use access::{
+    AccessReviewArgs, Approval, Decide, NewTokenArgs, PolicyArgs, ReviewFormat, TokenCommand,
+};
+pub use backup::{BackupCommand, BackupFile};
+pub use billing::{CreditCommand, Events};
+pub use catalog::{
+    ApplyArgs, DateOrder, Export, ImportCommand, KeyCommand, KeyFileOptions, KeyImport, KeysArgs,
+};
 pub use chaos::Chaos;
-pub use cluster::{Certs, Cluster, Config, DAYS_MAX, Demo, NewNode, Node, Server, Status};
-pub use connection::{Admin, Change, Reach};
+pub use cluster::{
+    Certs, ClusterCommand, Config, DAYS_MAX, Demo, NewNode, NodeCommand, ServerArgs, StatusArgs,
+};
+pub use connection::{Admin, ChangeArgs, ConnectionArgs};
 pub use delivery::{
-    Destination, DestinationChange, Selection, Sink, SinkSettings, Webhook, WebhookSettings,
+    DestinationChangeArgs, DestinationCommand, SelectionArgs, SinkCommand, SinkSettings,
+    WebhookCommand, WebhookSettings,
 };
 pub use deploy::{ClusterInit, ConfigCheck, ConfigCommand, Deploy, ProcessKind};
 pub use duration::Overlap;
 pub use explain::Explain;
-pub use ledger::{Accounts, Audit, Usage, WriteOff};
+pub use ledger::{AccountsArgs, Audit, UsageArgs, WriteOffArgs};
 pub use resources::{
-    Customer, CustomerFields, License, LicenseFields, Plan, PlanFields, ResourceChange, ResourceId,
-    Signup,
+    CustomerCommand, CustomerFields, LicenseCommand, LicenseFields, PlanCommand, PlanFields,
+    ResourceChange, ResourceId, SignupArgs,
 };
-pub use seat::{Seat, SeatChange};
+pub use seat::{SeatChangeArgs, SeatCommand};
 pub use statement::{
-    BillingSettings, RecordFormat, Statement, StatementCommand, UsageCommand, UsageExport,
+    BillingSettingsArgs, RecordFormat, StatementArgs, StatementCommand, UsageCommand, UsageExport,
 };
-pub use traffic::{Backtest, Replay, Speed};
+pub use traffic::{BacktestArgs, Replay, Speed};
 
-use crate::cli::output::Format;
+use crate::cli::output::OutputFormat;
 use clap::{ColorChoice, Parser, Subcommand};
 use clap_complete::Shell;
 
@@ -60,18 +67,18 @@ use clap_complete::Shell;
 pub struct Cli {
     /// The format in which results are printed.
     #[arg(long, global = true, value_enum, default_value = "table")]
-    pub output: Format,
+    pub output: OutputFormat,
     /// When to use color in help and logs. `auto` uses it on a terminal, unless NO_COLOR is set.
     #[arg(long, global = true, value_enum, default_value = "auto")]
     pub color: ColorChoice,
     /// The command to run.
     #[command(subcommand)]
-    pub command: Command,
+    pub command: CliCommand,
 }
 
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub enum CliCommand {
     /// Guard an API on this machine, with one node, one edge and a reverse proxy in one process.
     ///
     /// It prints a key and some commands to try, and keeps its data across restarts. Other commands
@@ -85,7 +92,7 @@ pub enum Command {
     /// compares what clients were told with the ledger.
     Demo(Demo),
     /// Run a node of a cluster.
-    Server(Server),
+    Server(ServerArgs),
     /// Run an edge, which answers POST /v1/check from memory.
     Edge(Config),
     /// Generate a cluster's CA, certificates and pepper.
@@ -98,7 +105,7 @@ pub enum Command {
     /// routes replaces all routes. The command prints the diff
     /// first and then applies exactly that diff. If the catalog changes in between, the file is
     /// compared again. The file format is described in docs/reference/catalog-file.md.
-    Apply(Apply),
+    Apply(ApplyArgs),
     /// Print the catalog as a file that `apply` accepts.
     ///
     /// Applying the exported file changes nothing. With `--output json` the file is JSON, which
@@ -108,48 +115,48 @@ pub enum Command {
     Import {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Import,
+        command: ImportCommand,
     },
     /// Create a customer with a license and a key, all in one change.
     ///
     /// The key's secret is shown only once.
-    Signup(Signup),
+    Signup(SignupArgs),
     /// Create, show, list or update customers.
     Customer {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Customer,
+        command: CustomerCommand,
     },
     /// Create, show, list or update licenses.
     #[command(alias = "licence")]
     License {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: License,
+        command: LicenseCommand,
     },
     /// Create, show, list or update plans.
     Plan {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Plan,
+        command: PlanCommand,
     },
     /// Create, rotate, revoke or list API keys.
     Key {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Key,
+        command: KeyCommand,
     },
     /// List, assign or release the seats of licenses.
     Seat {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Seat,
+        command: SeatCommand,
     },
     /// Add, drain, resume or remove a node of a running cluster.
     Node {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Node,
+        command: NodeCommand,
     },
     /// Show each step of the decision that an edge would make about a request.
     ///
@@ -160,33 +167,33 @@ pub enum Command {
     Cluster {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Cluster,
+        command: ClusterCommand,
     },
     /// Save a backup of the cluster, inspect one, or restore a node from one.
     Backup {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Backup,
+        command: BackupCommand,
     },
     /// The commands that prepare a deployment.
     #[command(flatten)]
     Deploy(Deploy),
     /// Show metered usage, export it, or reconcile it with the statements.
-    Usage(Usage),
+    Usage(UsageArgs),
     /// Show, close or correct the statement of a license for a billing period.
     ///
     /// A statement divides the live usage of each meter into included units, credits, grace and
     /// overage.
-    Statement(Statement),
+    Statement(StatementArgs),
     /// Show quota accounts with their settled units, outstanding units and limits.
     ///
     /// If any account has used credits or overage, the table also shows how the usage divides.
-    Accounts(Accounts),
+    Accounts(AccountsArgs),
     /// Add or list prepaid credits.
     Credit {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Credit,
+        command: CreditCommand,
     },
     /// Show events: quota thresholds, overage, expiries, and keys that may have leaked.
     Events(Events),
@@ -194,13 +201,13 @@ pub enum Command {
     Sink {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Sink,
+        command: SinkCommand,
     },
     /// Send events to your own endpoints, as signed webhooks.
     Webhook {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Webhook,
+        command: WebhookCommand,
     },
     /// Release outstanding units that were stranded by the crash of an edge or a node.
     ///
@@ -212,12 +219,12 @@ pub enum Command {
     ///
     /// If some of the units were not stranded after all, that many may be admitted beyond the
     /// limit, once. The output and the audit log state the maximum.
-    WriteOff(WriteOff),
+    WriteOff(WriteOffArgs),
     /// Create, list or revoke tokens for the admin API and the console.
     Token {
         /// The subcommand to run.
         #[command(subcommand)]
-        command: Token,
+        command: TokenCommand,
     },
     /// Review changes that need a second person's approval, and choose which ones do.
     Change {
@@ -232,7 +239,7 @@ pub enum Command {
         command: Audit,
     },
     /// Show the state of the cluster's nodes, slots and edge sessions.
-    Status(Status),
+    Status(StatusArgs),
     /// Send the requests of an access log to edges as checks.
     Replay(Replay),
     /// Print a shell completion script.
@@ -247,7 +254,7 @@ pub enum Command {
     ///
     /// The report shows which customers the plan would have refused, when and by which limit, and
     /// how much it would have billed.
-    Backtest(Backtest),
+    Backtest(BacktestArgs),
     /// Test your own cluster under load while your commands inject faults, and write a report.
     ///
     /// The test creates a plan, customers and test keys of its own, which are never billed. The

@@ -1,6 +1,6 @@
 //! Options of `customer`, `license`, `plan` and `signup`.
 
-use super::{Change, Reach};
+use super::{ChangeArgs, ConnectionArgs};
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -14,10 +14,10 @@ pub struct ResourceChange {
     pub id: String,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The resource that a command shows.
@@ -27,12 +27,12 @@ pub struct ResourceId {
     pub id: String,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The subcommands of `customer`.
 #[derive(Debug, Subcommand)]
-pub enum Customer {
+pub enum CustomerCommand {
     /// Create a customer. `tollgate signup` also creates a license and a key.
     Create {
         /// The customer's fields.
@@ -51,7 +51,7 @@ pub enum Customer {
         search: Option<String>,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Change some fields of a customer. The others stay as they are.
     Update {
@@ -89,7 +89,7 @@ pub struct CustomerFields {
 
 /// The subcommands of `license`.
 #[derive(Debug, Subcommand)]
-pub enum License {
+pub enum LicenseCommand {
     /// Create a license, which puts a customer on a plan.
     Create {
         /// The customer.
@@ -114,7 +114,7 @@ pub enum License {
         customer: Option<String>,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Change some fields of a license, such as its plan or status. The others stay as they are.
     Update {
@@ -167,7 +167,7 @@ pub struct LicenseFields {
 
 /// The subcommands of `plan`.
 #[derive(Debug, Subcommand)]
-pub enum Plan {
+pub enum PlanCommand {
     /// Create a plan.
     Create {
         /// The plan's fields.
@@ -183,7 +183,7 @@ pub enum Plan {
     List {
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Make the next version of a plan, in which some fields are changed.
     Update {
@@ -223,7 +223,7 @@ pub struct PlanFields {
 /// Options of `signup`.
 #[derive(Debug, Args)]
 #[command(mut_arg("id", |id| id.value_name("CUSTOMER").help("The id of the new customer")))]
-pub struct Signup {
+pub struct SignupArgs {
     /// The plan of the license.
     #[arg(long)]
     pub plan: String,

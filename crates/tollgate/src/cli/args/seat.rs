@@ -1,11 +1,11 @@
 //! Options of `seat`.
 
-use super::{Change, Reach};
+use super::{ChangeArgs, ConnectionArgs};
 use clap::{Args, Subcommand};
 
 /// The subcommands of `seat`.
 #[derive(Debug, Subcommand)]
-pub enum Seat {
+pub enum SeatCommand {
     /// List the seats that are taken.
     List {
         /// List only the seats of this customer.
@@ -16,19 +16,19 @@ pub enum Seat {
         license: Option<String>,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Give a user a seat. It is kept until you release it, even if the plan's seats float.
-    Assign(SeatChange),
+    Assign(SeatChangeArgs),
     /// Free a user's seat. Connected edges stop honouring it within a second.
     ///
     /// This does not lock the user out. Their next request claims a seat again if one is free.
-    Release(SeatChange),
+    Release(SeatChangeArgs),
 }
 
 /// Options of `seat assign` and `seat release`.
 #[derive(Debug, Args)]
-pub struct SeatChange {
+pub struct SeatChangeArgs {
     /// The user, as your application names it in checks or as `seat list` shows it.
     pub user: String,
     /// The license that the seat belongs to.
@@ -39,8 +39,8 @@ pub struct SeatChange {
     pub environment: String,
     /// The reason, idempotency key and base revision.
     #[command(flatten)]
-    pub change: Change,
+    pub change: ChangeArgs,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }

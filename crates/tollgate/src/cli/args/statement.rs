@@ -1,13 +1,13 @@
 //! Options of `statement`, and of the subcommands of `usage`.
 
-use super::{Change, Overlap, Reach};
+use super::{ChangeArgs, ConnectionArgs, Overlap};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 /// Options of `statement`. Without a subcommand, it does what `statement show` does.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub struct Statement {
+pub struct StatementArgs {
     /// The subcommand to run.
     #[command(subcommand)]
     pub command: Option<StatementCommand>,
@@ -19,7 +19,7 @@ pub struct Statement {
     pub period: String,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The subcommands of `statement`.
@@ -35,7 +35,7 @@ pub enum StatementCommand {
         period: String,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// List the statements of all periods that have had usage or adjustments.
     List {
@@ -50,7 +50,7 @@ pub enum StatementCommand {
         period: Option<String>,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Close a period early, such as for a final invoice. This cannot be undone.
     ///
@@ -65,10 +65,10 @@ pub enum StatementCommand {
         period: String,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Correct a period with an adjustment, whose reason the statement shows.
     ///
@@ -92,18 +92,18 @@ pub enum StatementCommand {
         part: String,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Show or change the grace time of periods and the retention of statements.
-    Settings(BillingSettings),
+    Settings(BillingSettingsArgs),
 }
 
 /// Options of `statement settings`.
 #[derive(Debug, Args)]
-pub struct BillingSettings {
+pub struct BillingSettingsArgs {
     /// How long a period stays open after its end, from 1m to 30d.
     #[arg(long, value_name = "DURATION", requires = "reason")]
     pub grace: Option<Overlap>,
@@ -119,7 +119,7 @@ pub struct BillingSettings {
     pub idempotency_key: Option<String>,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The subcommands of `usage`.
@@ -134,10 +134,10 @@ pub enum UsageCommand {
     Seal {
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
-        change: Change,
+        change: ChangeArgs,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
     /// Verify that the statements, the exported records and the ledger agree.
     ///
@@ -149,7 +149,7 @@ pub enum UsageCommand {
         license: Option<String>,
         /// The connection to the admin API.
         #[command(flatten)]
-        admin: Reach,
+        admin: ConnectionArgs,
     },
 }
 
@@ -187,7 +187,7 @@ pub struct UsageExport {
     pub environment: String,
     /// The connection to the admin API.
     #[command(flatten)]
-    pub admin: Reach,
+    pub admin: ConnectionArgs,
 }
 
 /// The format of exported usage records.

@@ -78,7 +78,7 @@ impl FromStr for Speed {
 
 /// Options of `backtest`.
 #[derive(Debug, Args)]
-pub struct Backtest {
+pub struct BacktestArgs {
     /// Access logs, plain or gzip, or - for standard input. The formats of nginx, Apache, Caddy,
     /// Traefik, Envoy, HAProxy, AWS ALB, CloudFront and IIS are recognised. Several logs are merged
     /// in time order.

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 use std::ffi::OsString;
 use std::path::Path;
-use tree::{Step, Tree};
+use tree::{PathStep, Tree};
 
 /// The default of `--config`: an empty file, so that all settings come from the environment.
 pub(crate) const NO_FILE: &str = "/dev/null";
@@ -29,18 +29,18 @@ const DEPTH_MAX: usize = 16;
 /// One variable. It has no `Debug`, because the value may be a secret.
 struct Variable {
     name: String,
-    path: Vec<Step>,
+    path: Vec<PathStep>,
     value: String,
 }
 
 /// The environment variables that configure one kind of process.
-pub(crate) struct Environment {
+pub(crate) struct ProcessEnvironment {
     prefix: &'static str,
     /// Sorted by path, so that a section is set before its keys, and a list is filled in order.
     variables: Vec<Variable>,
 }
 
-impl Environment {
+impl ProcessEnvironment {
     /// Collects this process's variables that start with `prefix`. Empty ones are ignored.
     pub(crate) fn read(prefix: &'static str) -> Result<Self, String> {
         Self::collect(prefix, std::env::vars_os())
@@ -120,9 +120,9 @@ impl Environment {
         if place.iter().next().is_none() {
             return reason.to_string();
         }
-        let is_same = |pair: (&Segment, &Step)| match pair {
-            (Segment::Map { key }, Step::Key(name)) => key == name,
-            (Segment::Seq { index }, Step::Index(position)) => index == position,
+        let is_same = |pair: (&Segment, &PathStep)| match pair {
+            (Segment::Map { key }, PathStep::Key(name)) => key == name,
+            (Segment::Seq { index }, PathStep::Index(position)) => index == position,
             _ => false,
         };
         let involved: Vec<&str> = (self.variables.iter())
@@ -147,15 +147,15 @@ pub(crate) fn invalid(file: &Path, reason: &dyn std::fmt::Display) -> Failure {
 }
 
 /// Splits the part of a variable's name that follows the prefix.
-fn path_of(name: &str) -> Option<Vec<Step>> {
+fn path_of(name: &str) -> Option<Vec<PathStep>> {
     let is_allowed = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
     let step = |part: &str| {
         (!part.is_empty() && part.chars().all(is_allowed)).then(|| match part.parse() {
-            Ok(index) => Step::Index(index),
-            Err(_) => Step::Key(part.to_ascii_lowercase()),
+            Ok(index) => PathStep::Index(index),
+            Err(_) => PathStep::Key(part.to_ascii_lowercase()),
         })
     };
-    let path: Vec<Step> = name.split("__").map(step).collect::<Option<_>>()?;
+    let path: Vec<PathStep> = name.split("__").map(step).collect::<Option<_>>()?;
     (path.len() <= DEPTH_MAX).then_some(path)
 }
 

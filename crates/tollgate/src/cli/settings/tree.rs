@@ -10,7 +10,7 @@ use toml::Value;
 
 /// One part of the path to a setting.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Step {
+pub(super) enum PathStep {
     Key(String),
     Index(usize),
 }
@@ -45,7 +45,7 @@ impl From<Value> for Tree {
 
 impl Tree {
     /// Replaces the value at `path`, and creates the tables and lists that lead to it.
-    pub(super) fn set(&mut self, path: &[Step], value: &str) -> Result<(), String> {
+    pub(super) fn set(&mut self, path: &[PathStep], value: &str) -> Result<(), String> {
         let Some((step, rest)) = path.split_first() else {
             *self = Self::Untyped(value.to_owned());
             return Ok(());
@@ -54,12 +54,14 @@ impl Tree {
             *self = Self::typed(text);
         }
         let empty = || match rest.first() {
-            Some(Step::Index(_)) => Self::List(Vec::new()),
+            Some(PathStep::Index(_)) => Self::List(Vec::new()),
             _ => Self::Table(BTreeMap::new()),
         };
         let child = match (self, step) {
-            (Self::Table(table), Step::Key(key)) => table.entry(key.clone()).or_insert_with(empty),
-            (Self::List(items), Step::Index(index)) => {
+            (Self::Table(table), PathStep::Key(key)) => {
+                table.entry(key.clone()).or_insert_with(empty)
+            }
+            (Self::List(items), PathStep::Index(index)) => {
                 let length = items.len();
                 if *index == length {
                     items.push(empty());
@@ -68,15 +70,15 @@ impl Tree {
                     format!("found position {index}, expected at most {length}. Lists are numbered from 0, without gaps")
                 })?
             }
-            (Self::List(_), Step::Key(key)) => {
+            (Self::List(_), PathStep::Key(key)) => {
                 return Err(format!(
                     "expected a position in a list, such as 0, before `{key}`"
                 ));
             }
-            (_, Step::Key(key)) => {
+            (_, PathStep::Key(key)) => {
                 return Err(format!("the setting before `{key}` is not a section"));
             }
-            (_, Step::Index(index)) => {
+            (_, PathStep::Index(index)) => {
                 return Err(format!("the setting before `{index}` is not a list"));
             }
         };

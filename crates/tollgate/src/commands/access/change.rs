@@ -4,8 +4,8 @@ use super::{PAGE, time, typed};
 use crate::admin::client::AdminClient;
 use crate::admin::diff;
 use crate::admin::responses::{filtered, pages};
-use crate::cli::args::{Approval, Change, Decide, Policy};
-use crate::cli::output::{Failure, Format, number, show, table};
+use crate::cli::args::{Approval, ChangeArgs, Decide, PolicyArgs};
+use crate::cli::output::{Failure, OutputFormat, number, show, table};
 use crate::commands::change::{post, send};
 use hyper::Method;
 use serde_json::json;
@@ -18,7 +18,7 @@ const POLICY_PATH: &str = "/admin/v1/approval-policy";
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, command: &Approval) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &Approval) -> Result<(), Failure> {
     match command {
         Approval::List { all, admin } => {
             let client = AdminClient::from_args(admin).await?;
@@ -58,12 +58,12 @@ async fn decide(verb: &str, args: &Decide) -> Result<ChangeRequest, Failure> {
     typed(post(&client, &path, &args.change, &body).await?)
 }
 
-async fn policy(args: &Policy) -> Result<ApprovalPolicy, Failure> {
+async fn policy(args: &PolicyArgs) -> Result<ApprovalPolicy, Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let Some(reason) = &args.reason else {
         return client.get(POLICY_PATH).await;
     };
-    let change = Change {
+    let change = ChangeArgs {
         reason: reason.clone(),
         idempotency_key: args.idempotency_key.clone(),
         base_revision: None,

@@ -5,9 +5,9 @@
 
 use super::time;
 use crate::admin::client::AdminClient;
-use crate::cli::args::Reach;
+use crate::cli::args::ConnectionArgs;
 use crate::cli::audit_file::{self, Anchor};
-use crate::cli::output::{Failure, Format, number, show, verbatim};
+use crate::cli::output::{Failure, OutputFormat, number, show, verbatim};
 use ring::signature::{ED25519, UnparsedPublicKey};
 use serde::Serialize;
 use std::fs::File;
@@ -15,14 +15,14 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use tollgate_api::access::{AuditCheckpoint, AuditPublicKey};
 use tollgate_core::base::hex;
-use tollgate_core::protocol::audit::Head;
+use tollgate_core::protocol::audit::AuditHead;
 
 /// The largest file of checkpoints, in bytes. It holds more than 25 years of hourly ones.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// An exported log that matches its checkpoints.
 #[derive(Debug, Serialize)]
-struct Verified {
+struct VerifiedExport {
     node: String,
     entries: u64,
     head: String,
@@ -35,7 +35,7 @@ struct Verified {
 }
 
 /// Prints one line of JSON in either output format, so that it can be appended to a file.
-pub(in crate::commands) async fn sign(admin: &Reach) -> Result<(), Failure> {
+pub(in crate::commands) async fn sign(admin: &ConnectionArgs) -> Result<(), Failure> {
     let client = AdminClient::from_args(admin).await?;
     let checkpoint: AuditCheckpoint = client.get("/admin/v1/audit/checkpoints/current").await?;
     let line = serde_json::to_string(&checkpoint).map_err(Failure::failed)?;
@@ -43,7 +43,10 @@ pub(in crate::commands) async fn sign(admin: &Reach) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(in crate::commands) async fn public_key(format: Format, admin: &Reach) -> Result<(), Failure> {
+pub(in crate::commands) async fn public_key(
+    format: OutputFormat,
+    admin: &ConnectionArgs,
+) -> Result<(), Failure> {
     let client = AdminClient::from_args(admin).await?;
     let key: AuditPublicKey = client.get("/admin/v1/audit/public-key").await?;
     show(format, &key, |key| key.public_key.clone())
@@ -51,7 +54,7 @@ pub(in crate::commands) async fn public_key(format: Format, admin: &Reach) -> Re
 
 /// Verifies the signatures of the checkpoints, and that the log contains the entry of each.
 pub(in crate::commands) fn verify(
-    format: Format,
+    format: OutputFormat,
     log: &Path,
     anchor: Option<&Anchor>,
     checkpoints: &Path,
@@ -67,9 +70,9 @@ pub(in crate::commands) fn verify(
     let newest = newest.max_by_key(|it| (it.entry, it.time_ms));
     let newest = newest
         .ok_or_else(|| Failure::failed(format!("{} has no checkpoints", checkpoints.display())))?;
-    let heads: Vec<Head> = signed.iter().map(|(_, head)| *head).collect();
+    let heads: Vec<AuditHead> = signed.iter().map(|(_, head)| *head).collect();
     let head = audit_file::verify_signed(log, anchor, &heads)?;
-    let verified = [Verified {
+    let verified = [VerifiedExport {
         node: log.display().to_string(),
         entries: head.0,
         head: audit_file::anchor_of(head),
@@ -93,7 +96,7 @@ pub(in crate::commands) fn verify(
 }
 
 /// Reads a file of checkpoints and verifies their signatures.
-fn read(path: &Path, key: &[u8; 32]) -> Result<Vec<(AuditCheckpoint, Head)>, Failure> {
+fn read(path: &Path, key: &[u8; 32]) -> Result<Vec<(AuditCheckpoint, AuditHead)>, Failure> {
     let name = path.display();
     let file = File::open(path).map_err(|error| Failure::usage(format!("{name}: {error}")))?;
     let mut lines = BufReader::new(file).take(FILE_BYTES_MAX + 1);
@@ -120,7 +123,7 @@ fn read(path: &Path, key: &[u8; 32]) -> Result<Vec<(AuditCheckpoint, Head)>, Fai
 }
 
 /// The head that a checkpoint names, if its signature is valid.
-fn signed_head(checkpoint: &AuditCheckpoint, key: &[u8; 32]) -> Option<Head> {
+fn signed_head(checkpoint: &AuditCheckpoint, key: &[u8; 32]) -> Option<AuditHead> {
     let (first, second) = checkpoint.signature.split_at_checked(64)?;
     let signature = [hex::decode32(first)?, hex::decode32(second)?].concat();
     let key = UnparsedPublicKey::new(&ED25519, key);

@@ -2,8 +2,8 @@
 
 use super::time;
 use crate::admin::client::AdminClient;
-use crate::cli::args::{AccessReview, ReviewFormat};
-use crate::cli::output::{Failure, Format, csv_rows, show, table};
+use crate::cli::args::{AccessReviewArgs, ReviewFormat};
+use crate::cli::output::{Failure, OutputFormat, csv_rows, show, table};
 use tollgate_api::access::{self as api, AccessGrant};
 
 const COLUMNS: [&str; 10] = [
@@ -19,12 +19,15 @@ const COLUMNS: [&str; 10] = [
     "principal",
 ];
 
-pub(in crate::commands) async fn run(format: Format, args: &AccessReview) -> Result<(), Failure> {
+pub(in crate::commands) async fn run(
+    format: OutputFormat,
+    args: &AccessReviewArgs,
+) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let review: api::AccessReview = client.get("/admin/v1/access-review").await?;
     let format = match args.format {
         Some(ReviewFormat::Csv) => return to_csv(&review).map(|csv| csv_rows(&csv)),
-        Some(ReviewFormat::Json) => Format::Json,
+        Some(ReviewFormat::Json) => OutputFormat::Json,
         None => format,
     };
     show(format, &review, |review| {

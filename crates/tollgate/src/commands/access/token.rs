@@ -3,8 +3,8 @@
 use super::{PAGE, time, typed};
 use crate::admin::client::AdminClient;
 use crate::admin::responses::{encode, pages};
-use crate::cli::args::{Change, NewToken, Token};
-use crate::cli::output::{Failure, Format, show, table, warn};
+use crate::cli::args::{ChangeArgs, NewTokenArgs, TokenCommand};
+use crate::cli::output::{Failure, OutputFormat, show, table, warn};
 use crate::commands::change::post;
 use serde_json::json;
 use tollgate_api::access::{self as api, CreateToken, CreatedToken, RevokedToken, TOKEN_PREFIX};
@@ -15,10 +15,10 @@ const PATH: &str = "/admin/v1/tokens";
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, command: &Token) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &TokenCommand) -> Result<(), Failure> {
     match command {
-        Token::Create(args) => create(format, args).await,
-        Token::List { all, admin } => {
+        TokenCommand::Create(args) => create(format, args).await,
+        TokenCommand::List { all, admin } => {
             let client = AdminClient::from_args(admin).await?;
             let rows = pages(&client, PATH, "tokens", PAGE).await?;
             let mut tokens: Vec<api::Token> = typed(rows.into())?;
@@ -26,7 +26,7 @@ pub async fn run(format: Format, command: &Token) -> Result<(), Failure> {
             tokens.sort_by_key(|token| token.created_ms);
             show(format, &tokens, |tokens| to_table(tokens))
         }
-        Token::Revoke { id, change, admin } => {
+        TokenCommand::Revoke { id, change, admin } => {
             if id.starts_with(TOKEN_PREFIX) {
                 return Err(Failure::usage(
                     "found a whole token (not shown), expected its id, which is the 12 characters \
@@ -46,10 +46,10 @@ pub async fn run(format: Format, command: &Token) -> Result<(), Failure> {
     }
 }
 
-async fn create(format: Format, args: &NewToken) -> Result<(), Failure> {
+async fn create(format: OutputFormat, args: &NewTokenArgs) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.reach()).await?;
     let default_reason = || format!("a token for {}", args.name);
-    let change = Change {
+    let change = ChangeArgs {
         reason: args.reason.clone().unwrap_or_else(default_reason),
         idempotency_key: args.idempotency_key.clone(),
         base_revision: None,
@@ -64,7 +64,7 @@ async fn create(format: Format, args: &NewToken) -> Result<(), Failure> {
     let (id, expires) = (&created.token.id, time(created.token.expires_ms));
     // Only the token goes to standard output, so that it can be redirected to a file.
     match created.credential {
-        Some(_) if format == Format::Json => {}
+        Some(_) if format == OutputFormat::Json => {}
         Some(_) => warn(format!(
             "the token {id} expires at {expires}. Save it now, because it is shown only once"
         )),

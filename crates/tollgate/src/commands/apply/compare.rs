@@ -4,11 +4,11 @@
 //! with those, and the node tries it as if they had been applied.
 
 use super::progress;
-use super::records::{Records, take_batch};
-use super::sender::{Selection, Sender, body};
+use super::records::{FileRecords, take_batch};
+use super::sender::{Selection, StepSender, body};
 use crate::admin::diff;
-use crate::cli::args::Change;
-use crate::cli::output::{Failure, Format, Progress, number, warn};
+use crate::cli::args::ChangeArgs;
+use crate::cli::output::{Failure, OutputFormat, TaskProgress, number, warn};
 use crate::commands::change::if_match;
 use serde::ser::{Error, SerializeSeq};
 use serde::{Serialize, Serializer};
@@ -119,10 +119,10 @@ impl Comparison {
 
 /// Validates every entry against the catalog, and finds those that differ from it.
 pub(super) async fn compare(
-    format: Format,
-    sender: &mut Sender,
-    change: &Change,
-    records: &Records,
+    format: OutputFormat,
+    sender: &mut StepSender,
+    change: &ChangeArgs,
+    records: &FileRecords,
 ) -> Result<Comparison, Failure> {
     let mut comparer = Comparer {
         format,
@@ -141,17 +141,17 @@ pub(super) async fn compare(
 }
 
 struct Comparer<'a> {
-    format: Format,
-    sender: &'a mut Sender,
-    change: &'a Change,
-    records: &'a Records,
+    format: OutputFormat,
+    sender: &'a mut StepSender,
+    change: &'a ChangeArgs,
+    records: &'a FileRecords,
     found: Comparison,
     /// For each record, whether an earlier batch found that it would change.
     is_changed: Vec<bool>,
 }
 
 impl Comparer<'_> {
-    async fn compare_all(&mut self, progress: &Progress) -> Result<(), Failure> {
+    async fn compare_all(&mut self, progress: &TaskProgress) -> Result<(), Failure> {
         let records = self.records;
         let definitions = Selection {
             definitions: true,
@@ -221,7 +221,8 @@ impl Comparer<'_> {
         file: Selection<'_>,
         earlier: Selection<'_>,
     ) -> Result<Vec<Difference>, Failure> {
-        let is_brief = self.format == Format::Table && self.found.diff.0.len() >= diff::SHOWN_MAX;
+        let is_brief =
+            self.format == OutputFormat::Table && self.found.diff.0.len() >= diff::SHOWN_MAX;
         let query = format!("?dry_run=true&brief={is_brief}");
         let base = if_match(self.change);
         let headers = base.as_deref().map(|base| ("if-match", base));

@@ -33,7 +33,7 @@ pub(super) fn read(
 ) -> Result<(), String> {
     check_sizes(text)?;
     let mut json = serde_json::Deserializer::from_str(text);
-    let read = json.deserialize_map(Catalog(&mut add));
+    let read = json.deserialize_map(CatalogVisitor(&mut add));
     read.and_then(|()| json.end()).map_err(|e| e.to_string())
 }
 
@@ -63,9 +63,9 @@ fn check_sizes(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-struct Catalog<'a>(Add<'a>);
+struct CatalogVisitor<'a>(Add<'a>);
 
-impl<'de> Visitor<'de> for Catalog<'_> {
+impl<'de> Visitor<'de> for CatalogVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -85,13 +85,15 @@ impl<'de> Visitor<'de> for Catalog<'_> {
             }
             let (add, mut file) = (&mut *self.0, CatalogFile::default());
             match name {
-                "meter" => map.next_value_seed(List(add, |it| &mut it.meter))?,
-                "plan" => map.next_value_seed(List(add, |it| &mut it.plan))?,
-                "customer" => map.next_value_seed(List(add, |it| &mut it.customer))?,
-                "license" => map.next_value_seed(List(add, |it| &mut it.license))?,
-                "key" => map.next_value_seed(List(add, |it| &mut it.key))?,
-                "oauth_client" => map.next_value_seed(List(add, |it| &mut it.oauth_client))?,
-                "signing_key" => map.next_value_seed(List(add, |it| &mut it.signing_key))?,
+                "meter" => map.next_value_seed(ListVisitor(add, |it| &mut it.meter))?,
+                "plan" => map.next_value_seed(ListVisitor(add, |it| &mut it.plan))?,
+                "customer" => map.next_value_seed(ListVisitor(add, |it| &mut it.customer))?,
+                "license" => map.next_value_seed(ListVisitor(add, |it| &mut it.license))?,
+                "key" => map.next_value_seed(ListVisitor(add, |it| &mut it.key))?,
+                "oauth_client" => {
+                    map.next_value_seed(ListVisitor(add, |it| &mut it.oauth_client))?
+                }
+                "signing_key" => map.next_value_seed(ListVisitor(add, |it| &mut it.signing_key))?,
                 "identity_provider" => file.identity_provider = map.next_value()?,
                 // An empty list removes all routes, and `null` leaves them as they are.
                 "route" => file.routes = map.next_value()?,
@@ -105,9 +107,9 @@ impl<'de> Visitor<'de> for Catalog<'_> {
 }
 
 /// Reads a list, and hands over each entry in a file of its own. The function selects the list.
-struct List<'a, T>(Add<'a>, fn(&mut CatalogFile) -> &mut Vec<T>);
+struct ListVisitor<'a, T>(Add<'a>, fn(&mut CatalogFile) -> &mut Vec<T>);
 
-impl<'de, T: DeserializeOwned> DeserializeSeed<'de> for List<'_, T> {
+impl<'de, T: DeserializeOwned> DeserializeSeed<'de> for ListVisitor<'_, T> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
@@ -115,7 +117,7 @@ impl<'de, T: DeserializeOwned> DeserializeSeed<'de> for List<'_, T> {
     }
 }
 
-impl<'de, T: DeserializeOwned> Visitor<'de> for List<'_, T> {
+impl<'de, T: DeserializeOwned> Visitor<'de> for ListVisitor<'_, T> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -19,10 +19,10 @@ pub(super) use source::{FILE_BYTES_MAX, read_plans, read_small};
 use super::change::{if_match, post};
 use crate::admin::client::AdminClient;
 use crate::admin::diff;
-use crate::cli::args::{Apply, Change};
-use crate::cli::output::{Failure, Format, Progress, say, show, warn};
+use crate::cli::args::{ApplyArgs, ChangeArgs};
+use crate::cli::output::{Failure, OutputFormat, TaskProgress, say, show, warn};
 use serde_json::{Value, json};
-use source::Source;
+use source::CatalogSource;
 use std::time::Duration;
 use tollgate_node::admin::BODY_BYTES_MAX;
 
@@ -39,10 +39,10 @@ const STALE_BASE: Option<u16> = Some(412);
 ///
 /// # Errors
 /// Fails with all problems found in the file, or with the node's error message.
-pub async fn apply(format: Format, args: &Apply) -> Result<(), Failure> {
+pub async fn apply(format: OutputFormat, args: &ApplyArgs) -> Result<(), Failure> {
     let file = match source::read(&args.file)? {
-        Source::Small(file, _) => file,
-        Source::Large(records) => return steps::apply(format, args, *records).await,
+        CatalogSource::Small(file, _) => file,
+        CatalogSource::Large(records) => return steps::apply(format, args, *records).await,
     };
     let body = json!({ "file": file, "reason": args.change.reason });
     // JSON can be longer than the TOML that it came from.
@@ -72,12 +72,16 @@ fn summary(changed: u64, verb: &str, revision: &str) -> String {
 
 /// Shows progress on standard error. It does so with `--output json` too, because a large file takes
 /// minutes, and the last line tells how far a killed command came.
-fn progress(what: &str, total: Option<usize>) -> Progress {
-    Progress::new(Format::Table, what, total.map(|total| total as u64))
+fn progress(what: &str, total: Option<usize>) -> TaskProgress {
+    TaskProgress::new(OutputFormat::Table, what, total.map(|total| total as u64))
 }
 
 /// Asks a node for the diff that the file would produce, without applying it.
-async fn try_out(client: &AdminClient, change: &Change, body: &Value) -> Result<Value, Failure> {
+async fn try_out(
+    client: &AdminClient,
+    change: &ChangeArgs,
+    body: &Value,
+) -> Result<Value, Failure> {
     let base = if_match(change);
     let headers = base.as_deref().map(|base| ("if-match", base));
     let path = "/admin/v1/apply?dry_run=true";
@@ -90,9 +94,9 @@ async fn try_out(client: &AdminClient, change: &Change, body: &Value) -> Result<
 /// Prints the file's diff and then applies exactly that diff. If the catalog changes in between,
 /// the file is compared again.
 async fn apply_as_shown(
-    format: Format,
+    format: OutputFormat,
     client: &AdminClient,
-    change: &Change,
+    change: &ChangeArgs,
     body: &Value,
 ) -> Result<Value, Failure> {
     let mut change = change.clone();

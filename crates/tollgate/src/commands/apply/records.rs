@@ -10,11 +10,12 @@ use std::collections::HashMap;
 use std::ops::Range;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::catalog::file::{CatalogFile, FileItems};
-use tollgate_core::ledger::admin::{Item, ItemView, KeyView};
 use tollgate_core::model::account::Name;
 use tollgate_core::model::credential::slot_of_key;
 use tollgate_core::model::problem::{PROBLEMS_MAX, Problem};
+use tollgate_core::protocol::admin::Item;
 use tollgate_core::protocol::credentials::CredentialItem;
+use tollgate_core::protocol::item::{ItemView, KeyView};
 
 /// The most bytes of a file's definitions, as JSON. It leaves half of a request for records.
 pub(in crate::commands) const DEFINITIONS_BYTES_MAX: usize =
@@ -65,8 +66,8 @@ impl Kind {
     }
 }
 
-/// A valid entry. Its three strings follow each other in [`Records::text`].
-struct Record {
+/// A valid entry. Its three strings follow each other in [`FileRecords::text`].
+struct FileRecord {
     kind: Kind,
     /// Its position among the entries of its kind.
     position: usize,
@@ -83,14 +84,14 @@ struct Record {
 
 /// The entries of a valid file. Records are named by their index.
 #[derive(Default)]
-pub(super) struct Records {
+pub(super) struct FileRecords {
     definitions: CatalogFile,
     definitions_bytes: usize,
     text: String,
-    records: Vec<Record>,
+    records: Vec<FileRecord>,
 }
 
-impl Records {
+impl FileRecords {
     pub(super) fn definitions(&self) -> &CatalogFile {
         &self.definitions
     }
@@ -178,8 +179,8 @@ impl Records {
 }
 
 /// Collects and validates the entries of a file.
-pub(super) struct Builder {
-    file: Records,
+pub(super) struct RecordsBuilder {
+    file: FileRecords,
     definitions_size: TreeSize,
     /// The bytes of memory that the records may take.
     room: u64,
@@ -188,11 +189,11 @@ pub(super) struct Builder {
     problems: Vec<Problem>,
 }
 
-impl Builder {
+impl RecordsBuilder {
     /// Creates a builder that leaves memory for a file's text of `text_bytes`.
     pub(super) fn new(text_bytes: usize) -> Self {
         Self {
-            file: Records::default(),
+            file: FileRecords::default(),
             definitions_size: TreeSize::default(),
             room: memory_bytes().saturating_sub(text_bytes as u64),
             counts: Default::default(),
@@ -202,7 +203,7 @@ impl Builder {
 
     /// Makes room for a record, so that a file which is too large is an error and not an abort.
     fn reserve(&mut self, json: &str) -> Result<(), String> {
-        let Records { text, records, .. } = &mut self.file;
+        let FileRecords { text, records, .. } = &mut self.file;
         // The text is held twice while it grows. The names that precede a record are parts of its JSON.
         let needed = 2 * text.len() + RECORD_OVERHEAD_BYTES * records.len();
         let fits = needed as u64 <= self.room
@@ -306,7 +307,7 @@ impl Builder {
         );
         let start = text.len();
         text.push_str(json);
-        self.file.records.push(Record {
+        self.file.records.push(FileRecord {
             kind,
             position,
             resource,
@@ -318,7 +319,7 @@ impl Builder {
     }
 
     /// Runs the checks that concern more than one entry.
-    pub(super) fn finish(self) -> Result<Records, Vec<Problem>> {
+    pub(super) fn finish(self) -> Result<FileRecords, Vec<Problem>> {
         let mut file = self.file;
         let mut problems = file.definitions.validate().err().unwrap_or_default();
         for problem in self.problems {

@@ -1,6 +1,6 @@
 //! Sends the requests of a large apply, and moves to another node when one fails.
 
-use super::records::Records;
+use super::records::FileRecords;
 use crate::admin::client::{AdminClient, Headers};
 use crate::cli::output::{Exit, Failure};
 use hyper::body::Bytes;
@@ -23,7 +23,7 @@ pub(super) struct Selection<'a> {
 
 /// Encodes the body of a step.
 pub(super) fn body(
-    records: &Records,
+    records: &FileRecords,
     file: Selection<'_>,
     earlier: Selection<'_>,
     reason: &str,
@@ -42,12 +42,12 @@ pub(super) fn body(
 }
 
 /// A client that stays with one node for as long as that answers.
-pub(super) struct Sender {
+pub(super) struct StepSender {
     cluster: AdminClient,
     node: usize,
 }
 
-impl Sender {
+impl StepSender {
     /// Fails at once if no node answers.
     pub(super) async fn connect(cluster: AdminClient) -> Result<Self, Failure> {
         let first = cluster.first_that_answers().await?;

@@ -1,6 +1,6 @@
 //! Reads a catalog file, and runs the validation that does not need the cluster's catalog.
 
-use super::records::{Builder, Records, SPLIT_HINT, out_of_memory};
+use super::records::{FileRecords, RecordsBuilder, SPLIT_HINT, out_of_memory};
 use super::{json_reader, progress, toml_reader};
 use crate::cli::input::{line_at, memory_bytes};
 use crate::cli::output::{Failure, warn};
@@ -21,15 +21,15 @@ pub(in crate::commands) const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 const MEMORY_FACTOR: u64 = 3;
 
 /// A valid catalog file.
-pub(super) enum Source {
+pub(super) enum CatalogSource {
     /// A file that is no larger than a request.
     Small(Box<CatalogFile>, FileItems),
     /// A larger file.
-    Large(Box<Records>),
+    Large(Box<FileRecords>),
 }
 
 /// Reads a catalog file. It fails with all problems that it finds.
-pub(super) fn read(path: &Path) -> Result<Source, Failure> {
+pub(super) fn read(path: &Path) -> Result<CatalogSource, Failure> {
     let text = read_text(path).map_err(|why| wrong(path, why))?;
     let text = text.trim_start_matches('\u{feff}');
     let is_json = path.extension().is_some_and(|end| end == "json");
@@ -41,9 +41,12 @@ pub(super) fn read(path: &Path) -> Result<Source, Failure> {
         };
         let items = file.validate().map_err(|found| invalid(path, &found))?;
         show_warnings(path, &file);
-        return Ok(Source::Small(Box::new(file), items));
+        return Ok(CatalogSource::Small(Box::new(file), items));
     }
-    let (mut builder, progress) = (Builder::new(text.len()), progress("reading records", None));
+    let (mut builder, progress) = (
+        RecordsBuilder::new(text.len()),
+        progress("reading records", None),
+    );
     let add = |entries| builder.add(entries).map(|count| progress.advance(count));
     let read = if is_json {
         json_reader::read(text, add)
@@ -54,12 +57,12 @@ pub(super) fn read(path: &Path) -> Result<Source, Failure> {
     read.map_err(|why| wrong(path, why))?;
     let records = builder.finish().map_err(|found| invalid(path, &found))?;
     show_warnings(path, records.definitions());
-    Ok(Source::Large(Box::new(records)))
+    Ok(CatalogSource::Large(Box::new(records)))
 }
 
 /// Converts a small file that turned out not to fit one request.
-pub(super) fn into_records(path: &Path, file: CatalogFile) -> Result<Records, Failure> {
-    let mut builder = Builder::new(0);
+pub(super) fn into_records(path: &Path, file: CatalogFile) -> Result<FileRecords, Failure> {
+    let mut builder = RecordsBuilder::new(0);
     builder.add(file).map_err(|why| wrong(path, why))?;
     builder.finish().map_err(|found| invalid(path, &found))
 }
@@ -70,8 +73,8 @@ pub(super) fn into_records(path: &Path, file: CatalogFile) -> Result<Records, Fa
 /// Fails with all problems found in the file.
 pub(in crate::commands) fn read_plans(path: &Path) -> Result<FileItems, Failure> {
     match read(path)? {
-        Source::Small(_, items) => Ok(items),
-        Source::Large(records) => {
+        CatalogSource::Small(_, items) => Ok(items),
+        CatalogSource::Large(records) => {
             let items = records.definitions().validate();
             items.map_err(|found| invalid(path, &found))
         }
@@ -84,8 +87,8 @@ pub(in crate::commands) fn read_plans(path: &Path) -> Result<FileItems, Failure>
 /// Fails with all problems found in the file, or if it is larger.
 pub(in crate::commands) fn read_small(path: &Path) -> Result<CatalogFile, Failure> {
     match read(path)? {
-        Source::Small(file, _) => Ok(*file),
-        Source::Large(_) => Err(wrong(
+        CatalogSource::Small(file, _) => Ok(*file),
+        CatalogSource::Large(_) => Err(wrong(
             path,
             format!(
                 "this command reads a catalog of at most {BODY_BYTES_MAX} bytes. Start it with a \

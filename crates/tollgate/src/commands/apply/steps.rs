@@ -6,20 +6,24 @@
 //! catalog, and a repeat finds the records that are still missing.
 
 use super::compare::{Comparison, compare};
-use super::records::{Records, take_batch};
-use super::sender::{Selection, Sender, body};
+use super::records::{FileRecords, take_batch};
+use super::sender::{Selection, StepSender, body};
 use super::{progress, summary};
 use crate::admin::client::{AdminClient, IDEMPOTENCY_KEY, draw_key};
-use crate::cli::args::{Apply, Change};
-use crate::cli::output::{Exit, Failure, Format, Progress, number, say, show, warn};
+use crate::cli::args::{ApplyArgs, ChangeArgs};
+use crate::cli::output::{Exit, Failure, OutputFormat, TaskProgress, number, say, show, warn};
 use crate::commands::change::if_match;
-use tollgate_core::ledger::admin::PART_BYTES_MAX;
 use tollgate_core::ledger::admin::access::{REQUEST_BYTES_MAX, REQUEST_RECORDS_MAX};
+use tollgate_core::protocol::admin::PART_BYTES_MAX;
 use tollgate_node::admin::BODY_BYTES_MAX;
 
 /// Compares the records with the catalog, and applies them unless this is a dry run.
-pub(super) async fn apply(format: Format, args: &Apply, records: Records) -> Result<(), Failure> {
-    let mut sender = Sender::connect(AdminClient::from_args(&args.admin).await?).await?;
+pub(super) async fn apply(
+    format: OutputFormat,
+    args: &ApplyArgs,
+    records: FileRecords,
+) -> Result<(), Failure> {
+    let mut sender = StepSender::connect(AdminClient::from_args(&args.admin).await?).await?;
     let compared = compare(format, &mut sender, &args.change, &records).await;
     let mut found = compared.map_err(|failure| with_note(failure, "Nothing was changed."))?;
     if args.dry_run {
@@ -37,7 +41,7 @@ pub(super) async fn apply(format: Format, args: &Apply, records: Records) -> Res
     if found.needs_approval {
         check_approval_limits(found.changed, bytes)?;
     }
-    let mut writer = Writer {
+    let mut writer = StepWriter {
         sender,
         change: &args.change,
         records: &records,
@@ -75,17 +79,17 @@ fn with_note(mut failure: Failure, note: &str) -> Failure {
     failure
 }
 
-struct Writer<'a> {
-    sender: Sender,
-    change: &'a Change,
-    records: &'a Records,
+struct StepWriter<'a> {
+    sender: StepSender,
+    change: &'a ChangeArgs,
+    records: &'a FileRecords,
     /// The records that the finished steps have written.
     written: usize,
     /// The revision after the last finished step.
     revision: Option<String>,
 }
 
-impl Writer<'_> {
+impl StepWriter<'_> {
     async fn write_at_once(&mut self, found: &mut Comparison) -> Result<(), Failure> {
         if found.changed == 0 {
             return Ok(());
@@ -134,7 +138,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    async fn write_each(&mut self, found: &Comparison, progress: &Progress) -> Result<(), Failure> {
+    async fn write_each(
+        &mut self,
+        found: &Comparison,
+        progress: &TaskProgress,
+    ) -> Result<(), Failure> {
         if found.changes_definitions {
             self.write_step(true, &[]).await?;
         }

@@ -8,28 +8,29 @@ mod reading;
 mod report;
 mod text;
 
-use crate::cli::args::Backtest as Args;
-use crate::cli::output::{Failure, Format, Progress, number, say, show, warn};
+use crate::cli::args::BacktestArgs as Args;
+use crate::cli::output::{Failure, OutputFormat, TaskProgress, number, say, show, warn};
 use crate::commands::apply;
 use crate::commands::log_input;
 use crate::logs::address::ProxyDetector;
 use crate::logs::parser::NO_LOG;
 use crate::logs::subject_field::By;
 use plot::Drawing;
-use reading::Source;
-use report::Report;
+use reading::OpenLog;
+use report::BacktestReport;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tollgate_core::backtest::{Backtest, Candidate, CandidateError};
 use tollgate_core::model::account::Per;
-use tollgate_core::model::calendar::{Zone, ZoneRule};
+use tollgate_core::model::calendar::Zone;
+use tollgate_core::model::zone::ZoneRule;
 
 /// Runs the command.
 ///
 /// # Errors
 /// Fails if a file or an option is invalid, a log ends early, or too many lines are unreadable or
 /// out of order.
-pub fn run(format: Format, args: &Args) -> Result<(), Failure> {
+pub fn run(format: OutputFormat, args: &Args) -> Result<(), Failure> {
     // Validate the options and plans first, because reading a log can take a long time.
     let drawing = args.plot.as_deref().map(Drawing::of).transpose()?;
     let zone = args.time_zone.as_deref().map(zone).transpose()?;
@@ -57,11 +58,11 @@ pub fn run(format: Format, args: &Args) -> Result<(), Failure> {
     let mut sources = args
         .log
         .iter()
-        .map(|log| log_input::open(log, &args.field).map(|(name, log)| Source::new(name, log)))
+        .map(|log| log_input::open(log, &args.field).map(|(name, log)| OpenLog::new(name, log)))
         .collect::<Result<Vec<_>, _>>()?;
 
     let mut backtest = Backtest::new(plan, against, args.reorder);
-    let progress = Progress::new(format, "read", None);
+    let progress = TaskProgress::new(format, "read", None);
     let began = Instant::now();
     let subjects = reading::read(&mut sources, args.by, &mut backtest, |lines| {
         progress.advance(lines);
@@ -74,11 +75,11 @@ pub fn run(format: Format, args: &Args) -> Result<(), Failure> {
     }
 
     let is_empty = sources.iter().all(|source| source.log.tally().good == 0);
-    let no_log = |source: &&Source| source.failed.is_none() && source.log.tally().is_no_log();
+    let no_log = |source: &&OpenLog| source.failed.is_none() && source.log.tally().is_no_log();
     if is_empty && let Some(source) = sources.iter().find(no_log) {
         return Err(Failure::usage(format!("{}: {NO_LOG}", source.name)));
     }
-    let report = Report::new(&sources, &subjects, &backtest);
+    let report = BacktestReport::new(&sources, &subjects, &backtest);
     let is_whole = sources.iter().all(|source| source.failed.is_none());
     if is_whole && report.requests == 0 && report.left_out.unnamed > 0 {
         return Err(Failure::usage(args.by.none_found()));
@@ -119,7 +120,7 @@ const LATE_PART: u64 = 100;
 const LATE_FEW: u64 = 100;
 
 /// Prints how fast the logs were processed, if that took at least a second.
-fn print_throughput(format: Format, sources: &[Source], took: Duration) {
+fn print_throughput(format: OutputFormat, sources: &[OpenLog], took: Duration) {
     let lines: u64 = sources
         .iter()
         .map(|source| source.log.tally().lines())
@@ -168,7 +169,7 @@ fn candidate(
 }
 
 /// Warns if the subjects look like load balancers.
-fn warn_of_proxies(report: &Report<'_>) {
+fn warn_of_proxies(report: &BacktestReport<'_>) {
     let mut detector = ProxyDetector::default();
     for row in &report.by_subject.rows {
         detector.count(row.subject, row.requests);
@@ -179,7 +180,7 @@ fn warn_of_proxies(report: &Report<'_>) {
 }
 
 /// Prints warnings about the lines of a log that were skipped.
-fn tell(source: &Source, reorder_s: u32) {
+fn tell(source: &OpenLog, reorder_s: u32) {
     let name = &source.name;
     for bad in source.log.tally().bad_lines() {
         warn(format!("{name}: {bad}"));

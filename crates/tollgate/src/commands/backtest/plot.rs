@@ -6,13 +6,13 @@
 
 mod canvas;
 
-use super::report::{Report, Row};
+use super::report::{BacktestReport, SubjectRow};
 use super::text::{self, minute, share, short};
 use crate::cli::output::{Failure, number};
 use canvas::{CHARACTER, Canvas, MARGIN, WIDTH, escaped};
 use std::path::Path;
 use tollgate_core::backtest::Second;
-use tollgate_core::backtest::over_time::{OverTime, Step};
+use tollgate_core::backtest::over_time::{OverTime, TimeStep};
 
 /// Subjects drawn.
 const SUBJECTS_SHOWN: usize = 15;
@@ -78,7 +78,7 @@ impl Drawing {
     }
 
     /// Returns the contents of the file.
-    pub(super) fn draw(self, report: &Report<'_>) -> String {
+    pub(super) fn draw(self, report: &BacktestReport<'_>) -> String {
         let svg = svg(report);
         match self {
             Self::Svg => svg,
@@ -96,7 +96,7 @@ impl Drawing {
     }
 }
 
-fn title(report: &Report<'_>) -> String {
+fn title(report: &BacktestReport<'_>) -> String {
     let plan = &report.outcome.plan;
     match &report.against {
         None => format!("What plan {plan} would have refused"),
@@ -107,7 +107,7 @@ fn title(report: &Report<'_>) -> String {
     }
 }
 
-fn svg(report: &Report<'_>) -> String {
+fn svg(report: &BacktestReport<'_>) -> String {
     let mut subtitle = text::heading(report);
     if let Some(notice) = report.unreadable.notice() {
         subtitle = format!("{notice} {subtitle}");
@@ -121,7 +121,7 @@ fn svg(report: &Report<'_>) -> String {
     canvas.finish()
 }
 
-fn requests(canvas: &mut Canvas, report: &Report<'_>) {
+fn requests(canvas: &mut Canvas, report: &BacktestReport<'_>) {
     let steps = report.outcome.over_time;
     let heading = format!("Requests per {}", length(steps.step_s()));
     canvas.part(
@@ -140,7 +140,7 @@ fn requests(canvas: &mut Canvas, report: &Report<'_>) {
 }
 
 /// Draws the refusals under the plan, and below them those under the second plan on the same scale.
-fn refusals(canvas: &mut Canvas, report: &Report<'_>) {
+fn refusals(canvas: &mut Canvas, report: &BacktestReport<'_>) {
     let plans = std::iter::once(&report.outcome).chain(&report.against);
     let steps = plans.clone().flat_map(|plan| plan.over_time.steps());
     let most = steps.map(|step| step.refused).max();
@@ -174,7 +174,7 @@ fn length(step_s: u32) -> String {
 }
 
 /// A CSS class, and the function that returns the count drawn in its color.
-type Layer = (&'static str, fn(&Step) -> u64);
+type Layer = (&'static str, fn(&TimeStep) -> u64);
 
 /// Draws a stacked bar for each step, on a scale that reaches at least `most`.
 fn over_time(
@@ -259,10 +259,10 @@ fn round_above(most: u64) -> u64 {
 
 /// Draws the subjects with the most refusals, with their total and refused requests under each
 /// plan.
-fn subjects(canvas: &mut Canvas, report: &Report<'_>) {
+fn subjects(canvas: &mut Canvas, report: &BacktestReport<'_>) {
     let rows = report.by_subject.rows.iter();
     let rows = rows.filter(|row| row.refused() > 0).take(SUBJECTS_SHOWN);
-    let rows: Vec<(String, &Row<'_>)> = rows
+    let rows: Vec<(String, &SubjectRow<'_>)> = rows
         .map(|row| (short(row.subject, NAME_WIDTH), row))
         .collect();
     let Some(most) = rows.iter().map(|(_, row)| row.requests).max() else {

@@ -15,7 +15,7 @@ const LINES_PER_STEP: u64 = 1 << 16;
 
 /// An open log, with counts of the lines that were skipped.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct OpenLog {
     /// Its path.
     pub(super) name: String,
     pub(super) log: AccessLog<'static>,
@@ -37,7 +37,7 @@ pub(super) struct Source {
 #[error("the logs have more than {SUBJECTS_MAX} subjects. Choose another --by, or split the logs")]
 pub(super) struct TooManySubjects;
 
-impl Source {
+impl OpenLog {
     pub(super) fn new(name: String, log: AccessLog<'static>) -> Self {
         Self {
             name,
@@ -91,7 +91,7 @@ impl Source {
 /// Feeds every request of every log to `backtest`, always reading next from the log that is
 /// furthest behind. `advance` is called periodically with the number of newly read lines.
 pub(super) fn read(
-    sources: &mut [Source],
+    sources: &mut [OpenLog],
     by: By,
     backtest: &mut Backtest,
     mut advance: impl FnMut(u64),

@@ -1,27 +1,27 @@
 //! The results of a backtest. They are printed as JSON, or formatted as tables and charts.
 
-use super::reading::Source;
+use super::reading::OpenLog;
 use crate::commands::log_input::Unreadable;
 use crate::logs::interner::Subjects;
 use serde::{Serialize, Serializer};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use tollgate_core::backtest::over_time::{OverTime, Step};
+use tollgate_core::backtest::over_time::{OverTime, TimeStep};
 use tollgate_core::backtest::verdict::{Harm, Hour};
-use tollgate_core::backtest::{Backtest, Second, Verdict};
+use tollgate_core::backtest::{Backtest, CandidateVerdict, Second};
 use tollgate_core::model::account::Name;
 
 /// The complete results of a backtest.
 #[derive(Debug, Serialize)]
-pub(super) struct Report<'a> {
+pub(super) struct BacktestReport<'a> {
     /// The number of requests evaluated.
     pub(super) requests: u64,
     /// The results under the plan.
     #[serde(flatten)]
-    pub(super) outcome: Outcome<'a>,
+    pub(super) outcome: PlanTotals<'a>,
     /// The results under the second plan, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) against: Option<Outcome<'a>>,
+    pub(super) against: Option<PlanTotals<'a>>,
     /// The time of the earliest request.
     pub(super) first: Option<Second>,
     /// The time of the latest request.
@@ -32,7 +32,7 @@ pub(super) struct Report<'a> {
     #[serde(skip)]
     pub(super) unreadable: Unreadable,
     /// The results for each subject, with the most refusals first.
-    pub(super) by_subject: Rows<'a>,
+    pub(super) by_subject: SubjectRows<'a>,
 }
 
 /// Counts of the lines that were skipped.
@@ -48,13 +48,13 @@ pub(super) struct LeftOut {
 
 /// The totals under one plan.
 #[derive(Debug, Serialize)]
-pub(super) struct Outcome<'a> {
+pub(super) struct PlanTotals<'a> {
     /// Requests admitted.
     pub(super) admitted: u64,
     /// Requests refused.
     pub(super) refused: u64,
     /// The refusals by limit.
-    pub(super) by_limit: Counts<'a>,
+    pub(super) by_limit: LimitCounts<'a>,
     /// The units admitted on each meter.
     pub(super) usage: BTreeMap<&'a Name, u64>,
     /// The units admitted beyond each quota.
@@ -75,22 +75,22 @@ pub(super) struct Outcome<'a> {
 
 /// A number for each limit, in the order of the file.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Counts<'a> {
+pub(super) struct LimitCounts<'a> {
     pub(super) limits: &'a [Name],
     pub(super) counts: &'a [u64],
 }
 
 /// The results for each subject, with the limit names of both plans.
 #[derive(Debug)]
-pub(super) struct Rows<'a> {
-    pub(super) rows: Vec<Row<'a>>,
+pub(super) struct SubjectRows<'a> {
+    pub(super) rows: Vec<SubjectRow<'a>>,
     limits: &'a [Name],
     limits_against: Option<&'a [Name]>,
 }
 
 /// The results for one subject. It is kept small because there may be millions.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Row<'a> {
+pub(super) struct SubjectRow<'a> {
     pub(super) subject: &'a str,
     pub(super) requests: u64,
     /// The subject's refusals under the plan.
@@ -99,7 +99,7 @@ pub(super) struct Row<'a> {
     against: Option<&'a Harm>,
 }
 
-impl Row<'_> {
+impl SubjectRow<'_> {
     /// The number of refusals under the plan.
     pub(super) fn refused(&self) -> u64 {
         self.harm.map_or(0, Harm::refused)
@@ -111,13 +111,13 @@ impl Row<'_> {
     }
 }
 
-impl<'a> Report<'a> {
-    pub(super) fn new(sources: &[Source], subjects: &'a Subjects, backtest: &'a Backtest) -> Self {
+impl<'a> BacktestReport<'a> {
+    pub(super) fn new(sources: &[OpenLog], subjects: &'a Subjects, backtest: &'a Backtest) -> Self {
         let (verdict, against) = (backtest.verdict(), backtest.against());
         let asked = subjects.names().zip(backtest.requests());
-        let mut rows: Vec<Row<'a>> = asked
+        let mut rows: Vec<SubjectRow<'a>> = asked
             .filter(|(_, (_, requests))| *requests > 0)
-            .map(|(subject, (number, requests))| Row {
+            .map(|(subject, (number, requests))| SubjectRow {
                 subject,
                 requests,
                 harm: verdict.harm(number),
@@ -127,18 +127,19 @@ impl<'a> Report<'a> {
         rows.sort_unstable_by_key(|row| {
             (Reverse(row.refused()), Reverse(row.requests), row.subject)
         });
-        let refused = |count: fn(&Row<'a>) -> u64| {
+        let refused = |count: fn(&SubjectRow<'a>) -> u64| {
             let refused = rows.iter().filter(|row| count(row) > 0);
             refused.count() as u64
         };
         let requests = rows.iter().map(|row| row.requests).sum();
         let span = backtest.span();
-        let left_out = |count: fn(&Source) -> u64| sources.iter().map(count).sum();
+        let left_out = |count: fn(&OpenLog) -> u64| sources.iter().map(count).sum();
         Self {
             requests,
-            outcome: Outcome::new(verdict, requests, refused(Row::refused)),
-            against: against
-                .map(|verdict| Outcome::new(verdict, requests, refused(Row::refused_against))),
+            outcome: PlanTotals::new(verdict, requests, refused(SubjectRow::refused)),
+            against: against.map(|verdict| {
+                PlanTotals::new(verdict, requests, refused(SubjectRow::refused_against))
+            }),
             first: span.map(|(first, _)| first),
             last: span.map(|(_, last)| last),
             left_out: LeftOut {
@@ -147,7 +148,7 @@ impl<'a> Report<'a> {
                 late: left_out(|source| source.late),
             },
             unreadable: Unreadable::of(sources.iter().map(|source| &source.log)),
-            by_subject: Rows {
+            by_subject: SubjectRows {
                 rows,
                 limits: verdict.candidate().limits(),
                 limits_against: against.map(|verdict| verdict.candidate().limits()),
@@ -156,8 +157,8 @@ impl<'a> Report<'a> {
     }
 }
 
-impl<'a> Outcome<'a> {
-    fn new(verdict: &'a Verdict, requests: u64, subjects_refused: u64) -> Self {
+impl<'a> PlanTotals<'a> {
+    fn new(verdict: &'a CandidateVerdict, requests: u64, subjects_refused: u64) -> Self {
         let refused = verdict.refused();
         let candidate = verdict.candidate();
         let overage = candidate
@@ -167,7 +168,7 @@ impl<'a> Outcome<'a> {
         Self {
             admitted: requests - refused,
             refused,
-            by_limit: Counts {
+            by_limit: LimitCounts {
                 limits: candidate.limits(),
                 counts: verdict.refused_by(),
             },
@@ -182,7 +183,7 @@ impl<'a> Outcome<'a> {
     }
 }
 
-impl Counts<'_> {
+impl LimitCounts<'_> {
     /// Returns the count for a limit, if the plan has that limit.
     pub(super) fn of(&self, limit: &Name) -> Option<u64> {
         let place = self.limits.iter().position(|name| name == limit)?;
@@ -190,7 +191,7 @@ impl Counts<'_> {
     }
 }
 
-impl Serialize for Counts<'_> {
+impl Serialize for LimitCounts<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         out.collect_map(self.limits.iter().zip(self.counts))
     }
@@ -204,7 +205,7 @@ fn steps<S: Serializer>(over_time: &&OverTime, out: S) -> Result<S::Ok, S::Error
         admitted: Vec<u64>,
         refused: Vec<u64>,
     }
-    let each = |count: fn(&Step) -> u64| over_time.steps().iter().map(count).collect();
+    let each = |count: fn(&TimeStep) -> u64| over_time.steps().iter().map(count).collect();
     let steps = Steps {
         start: over_time.start(),
         step_s: over_time.step_s(),
@@ -220,13 +221,13 @@ struct SubjectEntry<'a> {
     subject: &'a str,
     requests: u64,
     #[serde(flatten)]
-    answer: Answer<'a>,
+    answer: BacktestAnswer<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    against: Option<Answer<'a>>,
+    against: Option<BacktestAnswer<'a>>,
 }
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct BacktestAnswer<'a> {
     admitted: u64,
     refused: u64,
     #[serde(flatten)]
@@ -235,20 +236,20 @@ struct Answer<'a> {
 
 #[derive(Serialize)]
 struct HarmEntry<'a> {
-    by_limit: Counts<'a>,
+    by_limit: LimitCounts<'a>,
     first_refused: Second,
     last_refused: Second,
     worst_hour: Hour,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> BacktestAnswer<'a> {
     fn new(requests: u64, harm: Option<&'a Harm>, limits: &'a [Name]) -> Self {
         let refused = harm.map_or(0, Harm::refused);
         Self {
             admitted: requests - refused,
             refused,
             harm: harm.map(|harm| HarmEntry {
-                by_limit: Counts {
+                by_limit: LimitCounts {
                     limits,
                     counts: &harm.refused_by,
                 },
@@ -260,16 +261,16 @@ impl<'a> Answer<'a> {
     }
 }
 
-impl Serialize for Rows<'_> {
+impl Serialize for SubjectRows<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         out.collect_seq(self.rows.iter().map(|row| {
             SubjectEntry {
                 subject: row.subject,
                 requests: row.requests,
-                answer: Answer::new(row.requests, row.harm, self.limits),
+                answer: BacktestAnswer::new(row.requests, row.harm, self.limits),
                 against: self
                     .limits_against
-                    .map(|limits| Answer::new(row.requests, row.against, limits)),
+                    .map(|limits| BacktestAnswer::new(row.requests, row.against, limits)),
             }
         }))
     }

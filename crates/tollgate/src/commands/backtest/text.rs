@@ -1,6 +1,6 @@
 //! Formats a backtest report as text and tables of at most 100 columns.
 
-use super::report::{Outcome, Report, Row};
+use super::report::{BacktestReport, PlanTotals, SubjectRow};
 use crate::cli::output::{number, table};
 use crate::cli::terminal::is_active;
 use std::cmp::Reverse;
@@ -16,7 +16,7 @@ const SUBJECT_WIDTH: usize = 24;
 const NAME_WIDTH: usize = 12;
 
 /// Formats the whole report.
-pub(super) fn text(report: &Report<'_>) -> String {
+pub(super) fn text(report: &BacktestReport<'_>) -> String {
     let mut parts = Vec::from_iter(report.unreadable.notice());
     parts.push(format!("{}\n{}", heading(report), totals(report)));
     let hurt = report
@@ -24,7 +24,7 @@ pub(super) fn text(report: &Report<'_>) -> String {
         .rows
         .iter()
         .filter(|row| row.refused() > 0);
-    let hurt: Vec<&Row<'_>> = hurt.collect();
+    let hurt: Vec<&SubjectRow<'_>> = hurt.collect();
     if hurt.is_empty() {
         parts.push("No request would have been refused.".to_owned());
     } else {
@@ -38,7 +38,7 @@ pub(super) fn text(report: &Report<'_>) -> String {
 }
 
 /// Summarizes the number of requests and subjects and the period that they cover.
-pub(super) fn heading(report: &Report<'_>) -> String {
+pub(super) fn heading(report: &BacktestReport<'_>) -> String {
     let (Some(first), Some(last)) = (report.first, report.last) else {
         return "No requests.".to_owned();
     };
@@ -101,9 +101,9 @@ fn difference(number_of: u64, against: u64) -> String {
     }
 }
 
-fn totals(report: &Report<'_>) -> String {
+fn totals(report: &BacktestReport<'_>) -> String {
     let (outcome, against) = (&report.outcome, report.against.as_ref());
-    let plan = |outcome: &Outcome<'_>| short(outcome.plan.as_str(), NAME_WIDTH);
+    let plan = |outcome: &PlanTotals<'_>| short(outcome.plan.as_str(), NAME_WIDTH);
     let mut head = vec![String::new(), plan(outcome)];
     if let Some(against) = against {
         head.extend([
@@ -111,7 +111,7 @@ fn totals(report: &Report<'_>) -> String {
             "difference".to_owned(),
         ]);
     }
-    let row = |name: &str, count: &dyn Fn(&Outcome<'_>) -> Option<u64>, whole: Option<u64>| {
+    let row = |name: &str, count: &dyn Fn(&PlanTotals<'_>) -> Option<u64>, whole: Option<u64>| {
         let cell = |count: Option<u64>| match (count, whole) {
             (None, _) => "-".to_owned(),
             (Some(count), None) => number(count),
@@ -148,7 +148,7 @@ fn totals(report: &Report<'_>) -> String {
     }
     let both = || std::iter::once(outcome).chain(against);
     // Without routes, each admitted request is one unit, and the first row says it all.
-    let is_plain = |o: &Outcome<'_>| o.usage.values().eq([&o.admitted]);
+    let is_plain = |o: &PlanTotals<'_>| o.usage.values().eq([&o.admitted]);
     if !both().all(is_plain) {
         rows[0][0] = "admitted".to_owned();
         for meter in both().flat_map(|o| o.usage.keys()).collect::<BTreeSet<_>>() {
@@ -174,7 +174,7 @@ fn totals(report: &Report<'_>) -> String {
 }
 
 /// Formats the table of the subjects with the most refusals.
-fn subjects(report: &Report<'_>, hurt: &[&Row<'_>]) -> String {
+fn subjects(report: &BacktestReport<'_>, hurt: &[&SubjectRow<'_>]) -> String {
     let limits = report.outcome.by_limit.limits;
     let rows = hurt.iter().take(SUBJECTS_SHOWN).filter_map(|row| {
         let harm = row.harm?;
@@ -200,10 +200,10 @@ fn subjects(report: &Report<'_>, hurt: &[&Row<'_>]) -> String {
 }
 
 /// Formats the table of the subjects that the two plans treat differently.
-fn differences(report: &Report<'_>) -> String {
-    let apart = |row: &Row<'_>| row.refused().abs_diff(row.refused_against());
+fn differences(report: &BacktestReport<'_>) -> String {
+    let apart = |row: &SubjectRow<'_>| row.refused().abs_diff(row.refused_against());
     let rows = report.by_subject.rows.iter();
-    let mut changed: Vec<&Row<'_>> = rows.filter(|row| apart(row) > 0).collect();
+    let mut changed: Vec<&SubjectRow<'_>> = rows.filter(|row| apart(row) > 0).collect();
     if changed.is_empty() {
         return "Both plans refuse the same subjects equally often.".to_owned();
     }
@@ -240,7 +240,7 @@ fn with_rest(table: String, subjects: usize) -> String {
 }
 
 /// Formats notes on the limits and lines that were not fully evaluated.
-fn remarks(report: &Report<'_>) -> Option<String> {
+fn remarks(report: &BacktestReport<'_>) -> Option<String> {
     let mut remarks = Vec::new();
     let list = |limits: &[Name]| {
         let names: Vec<&str> = limits.iter().map(Name::as_str).collect();

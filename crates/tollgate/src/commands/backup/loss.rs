@@ -7,9 +7,9 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::protocol::audit::{Action, AuditEntry, Head};
+use tollgate_core::protocol::audit::{Action, AuditEntry, AuditHead};
 use tollgate_node::machine::SharedLedger;
-use tollgate_node::server::backup::{Verified, read_newer};
+use tollgate_node::server::backup::{VerifiedBackup, read_newer};
 
 /// The most new records that are listed. Every change of an existing record is listed, because it may
 /// have taken access away.
@@ -22,11 +22,11 @@ pub(super) struct Loss {
     /// The units that were leased and not settled at the time of the backup.
     outstanding_units: u64,
     /// This is `None` if there was nothing to compare the backup with.
-    compared: Option<Comparison>,
+    compared: Option<LossComparison>,
 }
 
 #[derive(Default, Serialize)]
-struct Comparison {
+struct LossComparison {
     source: String,
     /// The last moment of which the source knows.
     until_ms: u64,
@@ -54,7 +54,7 @@ struct LostChange {
 
 impl Loss {
     pub(super) fn find(
-        backup: &Verified,
+        backup: &VerifiedBackup,
         ledger: &SharedLedger,
         newer: Option<&Path>,
     ) -> Result<Self, Failure> {
@@ -63,7 +63,7 @@ impl Loss {
             let out = ledger.accounts().map(|(_, row)| row.out);
             out.fold(0, u64::saturating_add)
         };
-        let compared = newer.map(|path| Comparison::read(path, backup, ledger));
+        let compared = newer.map(|path| LossComparison::read(path, backup, ledger));
         Ok(Self {
             since_ms: backup.meta.time.0,
             outstanding_units,
@@ -112,8 +112,8 @@ impl Loss {
     }
 }
 
-impl Comparison {
-    fn read(path: &Path, backup: &Verified, ledger: &SharedLedger) -> Result<Self, Failure> {
+impl LossComparison {
+    fn read(path: &Path, backup: &VerifiedBackup, ledger: &SharedLedger) -> Result<Self, Failure> {
         let head = backup.meta.audit_head;
         let mut found = Self {
             source: path.display().to_string(),
@@ -139,7 +139,7 @@ impl Comparison {
         Ok(found)
     }
 
-    fn note(&mut self, backup: Head, entry: &AuditEntry) {
+    fn note(&mut self, backup: AuditHead, entry: &AuditEntry) {
         self.contains_backup |= entry.head() == backup;
         self.until_ms = entry.time.0;
         if entry.seq <= backup.0 {

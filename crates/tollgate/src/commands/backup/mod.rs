@@ -3,9 +3,9 @@
 mod loss;
 mod save;
 
-use crate::cli::args::{Backup, BackupFile};
+use crate::cli::args::{BackupCommand, BackupFile};
 use crate::cli::audit_file::anchor_of;
-use crate::cli::output::{Failure, Format, Progress, number, show};
+use crate::cli::output::{Failure, OutputFormat, TaskProgress, number, show};
 use loss::Loss;
 use serde::Serialize;
 use std::path::Path;
@@ -13,11 +13,11 @@ use tollgate_core::base::hex;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
 use tollgate_node::machine::SharedLedger;
-use tollgate_node::server::backup::{self, BackupError, Verified};
+use tollgate_node::server::backup::{self, BackupError, VerifiedBackup};
 
 /// What every subcommand prints about a backup file.
 #[derive(Serialize)]
-struct Summary {
+struct BackupSummary {
     file: String,
     bytes: u64,
     sha256: String,
@@ -35,7 +35,7 @@ struct Summary {
 
 /// What the ledger of a backup holds.
 #[derive(Serialize)]
-struct Contents {
+struct BackupContents {
     pepper_id: Option<u32>,
     customers: u64,
     licenses: u64,
@@ -46,18 +46,18 @@ struct Contents {
 
 /// The output of `inspect` and `restore`.
 #[derive(Serialize)]
-struct Report {
+struct BackupReport {
     #[serde(flatten)]
-    summary: Summary,
+    summary: BackupSummary,
     #[serde(flatten)]
-    contents: Contents,
+    contents: BackupContents,
     loss: Loss,
     #[serde(skip_serializing_if = "Option::is_none")]
-    restored: Option<Restored>,
+    restored: Option<RestoreSummary>,
 }
 
 #[derive(Serialize)]
-struct Restored {
+struct RestoreSummary {
     node: u64,
     data_dir: String,
     incarnation: u64,
@@ -69,28 +69,31 @@ struct Restored {
 ///
 /// # Errors
 /// Fails if the backup cannot be saved, is damaged, or does not fit the node's configuration.
-pub fn run(format: Format, command: &Backup) -> Result<(), Failure> {
+pub fn run(format: OutputFormat, command: &BackupCommand) -> Result<(), Failure> {
     match command {
-        Backup::Save {
+        BackupCommand::Save {
             file,
             data_dir,
             admin,
         } => save::run(format, file, data_dir.as_deref(), admin),
-        Backup::Inspect(args) => {
+        BackupCommand::Inspect(args) => {
             let (_, _, report) = inspect(format, args)?;
-            show(format, &report, Report::text)
+            show(format, &report, BackupReport::text)
         }
-        Backup::Restore { backup, config } => restore(format, backup, config),
+        BackupCommand::Restore { backup, config } => restore(format, backup, config),
     }
 }
 
-fn inspect(format: Format, args: &BackupFile) -> Result<(Verified, SharedLedger, Report), Failure> {
+fn inspect(
+    format: OutputFormat,
+    args: &BackupFile,
+) -> Result<(VerifiedBackup, SharedLedger, BackupReport), Failure> {
     let file = &args.file;
     let verified = step(format, "verifying", file, |it| backup::verify(file, it))?;
     let ledger = step(format, "loading", file, |it| verified.load(it))?;
-    let contents = Contents::of(&ledger.read());
-    let report = Report {
-        summary: Summary::of(file, &verified),
+    let contents = BackupContents::of(&ledger.read());
+    let report = BackupReport {
+        summary: BackupSummary::of(file, &verified),
         contents,
         loss: Loss::find(&verified, &ledger, args.compare.as_deref())?,
         restored: None,
@@ -98,31 +101,31 @@ fn inspect(format: Format, args: &BackupFile) -> Result<(Verified, SharedLedger,
     Ok((verified, ledger, report))
 }
 
-fn restore(format: Format, args: &BackupFile, config: &Path) -> Result<(), Failure> {
+fn restore(format: OutputFormat, args: &BackupFile, config: &Path) -> Result<(), Failure> {
     let config = super::server::load(config)?;
     let (verified, ledger, mut report) = inspect(format, args)?;
     let restored = step(format, "restoring", &args.file, |progress| {
         verified.restore(ledger, &config, progress)
     })?;
-    report.restored = Some(Restored {
+    report.restored = Some(RestoreSummary {
         node: config.node,
         data_dir: config.data_dir.display().to_string(),
         incarnation: restored.incarnation.0,
         digest: format!("{:032x}", restored.digest),
         members: config.members.iter().map(|member| member.node).collect(),
     });
-    show(format, &report, Report::text)
+    show(format, &report, BackupReport::text)
 }
 
 /// Runs one pass over a file, and shows its progress in bytes.
 fn step<T>(
-    format: Format,
+    format: OutputFormat,
     what: &str,
     file: &Path,
     work: impl FnOnce(&dyn Fn(u64)) -> Result<T, BackupError>,
 ) -> Result<T, Failure> {
     let total = size_of(file);
-    let progress = Progress::new(format, what, (total > 0).then_some(total));
+    let progress = TaskProgress::new(format, what, (total > 0).then_some(total));
     let result = work(&|bytes| progress.advance(bytes));
     progress.finish();
     result.map_err(failure)
@@ -139,8 +142,8 @@ fn failure(error: BackupError) -> Failure {
     }
 }
 
-impl Summary {
-    fn of(file: &Path, backup: &Verified) -> Self {
+impl BackupSummary {
+    fn of(file: &Path, backup: &VerifiedBackup) -> Self {
         let meta = &backup.meta;
         Self {
             file: file.display().to_string(),
@@ -188,7 +191,7 @@ impl Summary {
     }
 }
 
-impl Contents {
+impl BackupContents {
     fn of(ledger: &Ledger) -> Self {
         let catalog = ledger.catalog();
         let archive_end = ledger.archive_newest().saturating_add(1);
@@ -203,7 +206,7 @@ impl Contents {
     }
 }
 
-impl Report {
+impl BackupReport {
     fn text(&self) -> String {
         let contents = &self.contents;
         let mut lines = vec![

@@ -1,9 +1,9 @@
 //! `tollgate backup save`: writes a backup under a temporary name, verifies it, and then renames it.
 
-use super::{Summary, step};
+use super::{BackupSummary, step};
 use crate::admin::client::AdminClient;
-use crate::cli::args::Reach;
-use crate::cli::output::{Exit, Failure, Format, Progress, show, warn};
+use crate::cli::args::ConnectionArgs;
+use crate::cli::output::{Exit, Failure, OutputFormat, TaskProgress, show, warn};
 use hyper::Method;
 use serde_json::Value;
 use std::fs::{self, File, OpenOptions};
@@ -64,10 +64,10 @@ impl Drop for PartFile {
 }
 
 pub(super) fn run(
-    format: Format,
+    format: OutputFormat,
     target: &Path,
     data_dir: Option<&Path>,
-    admin: &Reach,
+    admin: &ConnectionArgs,
 ) -> Result<(), Failure> {
     let part = PartFile::create(target)?;
     let path = &part.path;
@@ -87,10 +87,18 @@ pub(super) fn run(
             verified.node
         ));
     }
-    show(format, &Summary::of(target, &verified), Summary::text)
+    show(
+        format,
+        &BackupSummary::of(target, &verified),
+        BackupSummary::text,
+    )
 }
 
-async fn fetch(format: Format, admin: &Reach, part: &PartFile) -> Result<(), Failure> {
+async fn fetch(
+    format: OutputFormat,
+    admin: &ConnectionArgs,
+    part: &PartFile,
+) -> Result<(), Failure> {
     let node = most_recent_node(&AdminClient::from_args(admin).await?).await?;
     let begun: PreparedBackup = node.try_out(BACKUPS, &[], &Value::Null).await?;
     let path = format!("{BACKUPS}/{}", begun.id);
@@ -120,8 +128,12 @@ async fn most_recent_node(client: &AdminClient) -> Result<AdminClient, Failure> 
 }
 
 /// Returns the size of the backup once the node has written it.
-async fn wait_until_ready(format: Format, node: &AdminClient, path: &str) -> Result<u64, Failure> {
-    let (progress, mut bytes) = (Progress::new(format, "preparing", None), 0);
+async fn wait_until_ready(
+    format: OutputFormat,
+    node: &AdminClient,
+    path: &str,
+) -> Result<u64, Failure> {
+    let (progress, mut bytes) = (TaskProgress::new(format, "preparing", None), 0);
     loop {
         let backup: PreparedBackup = node.get(path).await?;
         progress.advance(backup.bytes.saturating_sub(bytes));
@@ -137,12 +149,12 @@ async fn wait_until_ready(format: Format, node: &AdminClient, path: &str) -> Res
 }
 
 async fn download(
-    format: Format,
+    format: OutputFormat,
     node: &AdminClient,
     (path, bytes): (&str, u64),
     part: &PartFile,
 ) -> Result<(), Failure> {
-    let progress = Progress::new(format, "downloading", Some(bytes));
+    let progress = TaskProgress::new(format, "downloading", Some(bytes));
     let mut offset = 0;
     while offset < bytes {
         let piece = format!("{path}/content?offset={offset}");

@@ -15,7 +15,7 @@ pub mod verdict;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::{self, Accounts};
 use crate::cli::args::Demo;
-use crate::cli::output::{Failure, Format, Progress, say, show};
+use crate::cli::output::{Failure, OutputFormat, TaskProgress, say, show};
 use crate::harness::load::{self, Check, Client, Tally};
 use crate::harness::local_cluster::{DEADLINE, LocalCluster, folder};
 use serde_json::{Value, json};
@@ -66,7 +66,7 @@ const HOT_ALONE: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Fails if a process does not start or a guarantee is violated.
-pub async fn run(format: Format, args: &Demo) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &Demo) -> Result<(), Failure> {
     let (dir, temporary) = folder(args.dir.as_deref(), "demo")?;
     say(
         format,
@@ -115,7 +115,7 @@ fn kept(mut failure: Failure, dir: &std::path::Path) -> Failure {
 struct Play {
     /// Whether the time that a change takes to reach the edges decides the verdict.
     is_timed: bool,
-    format: Format,
+    format: OutputFormat,
     started: Instant,
     story: Story,
     cluster: LocalCluster,
@@ -129,7 +129,11 @@ struct Play {
 }
 
 impl Play {
-    async fn start(format: Format, args: &Demo, dir: &std::path::Path) -> Result<Self, Failure> {
+    async fn start(
+        format: OutputFormat,
+        args: &Demo,
+        dir: &std::path::Path,
+    ) -> Result<Self, Failure> {
         let started = Instant::now();
         let story = Story::new(args.seed)?;
         let program = std::env::current_exe().map_err(Failure::failed)?;
@@ -239,7 +243,7 @@ impl Play {
         // Read ledger time before the local clock, so that a slow response can only shrink the
         // difference.
         let ledger_time = read_status(&self.admin).await?.ledger_time_ms;
-        let ledger_ahead_ms = ledger_time.saturating_sub(tollgate_node::clock::wall().0);
+        let ledger_ahead_ms = ledger_time.saturating_sub(tollgate_node::base::clock::wall().0);
         Ok(Verdict::new(
             &self.story,
             &self.tally,
@@ -276,7 +280,7 @@ impl Play {
         let to = (from + count).min(self.story.requests.len());
         self.next_request = to;
         let checks: Vec<Check> = self.story.requests[from..to].to_vec();
-        let progress = Arc::new(Progress::new(
+        let progress = Arc::new(TaskProgress::new(
             self.format,
             "requests replayed",
             Some(checks.len() as u64),

@@ -1,16 +1,18 @@
 //! `tollgate config check`: loads a configuration as `server` or `edge` would, and starts nothing.
 
 use crate::cli::args::{ConfigCheck, ProcessKind};
-use crate::cli::output::{Failure, Format, show};
-use crate::cli::settings::{EDGE_PREFIX, Environment, NO_FILE, NODE_PREFIX, invalid, parse_toml};
+use crate::cli::output::{Failure, OutputFormat, show};
+use crate::cli::settings::{
+    EDGE_PREFIX, NO_FILE, NODE_PREFIX, ProcessEnvironment, invalid, parse_toml,
+};
 use crate::commands::{edge, server};
 use serde::Serialize;
 use std::io::Read;
 use std::path::Path;
 use std::time::SystemTime;
 use tollgate_core::base::ids::NodeId;
+use tollgate_node::base::pepper::Pepper;
 use tollgate_node::config::CONFIG_BYTES_MAX;
-use tollgate_node::pepper::Pepper;
 use tollgate_wire::identity::Role;
 use tollgate_wire::tls::{Tls, TlsFiles};
 
@@ -18,7 +20,7 @@ const DAY_SECONDS: u64 = 24 * 3600;
 
 /// What the command found.
 #[derive(Serialize)]
-struct Report {
+struct ConfigReport {
     kind: ProcessKind,
     cluster: String,
     node: Option<u64>,
@@ -28,7 +30,7 @@ struct Report {
     certificate_days_left: Option<u64>,
 }
 
-pub(super) fn run(format: Format, args: &ConfigCheck) -> Result<(), Failure> {
+pub(super) fn run(format: OutputFormat, args: &ConfigCheck) -> Result<(), Failure> {
     let path = args.file.as_deref().unwrap_or(Path::new(NO_FILE));
     let kind = args.kind.map_or_else(|| infer_kind(path), Ok)?;
     let environment = variable_names(kind)?;
@@ -48,7 +50,7 @@ pub(super) fn run(format: Format, args: &ConfigCheck) -> Result<(), Failure> {
         }
     };
     let days_left = (!args.settings_only).then(|| check_certificate(&files, &cluster, node));
-    let report = Report {
+    let report = ConfigReport {
         kind,
         certificate_days_left: days_left.transpose()?,
         cluster,
@@ -59,7 +61,7 @@ pub(super) fn run(format: Format, args: &ConfigCheck) -> Result<(), Failure> {
 }
 
 fn variable_names(kind: ProcessKind) -> Result<Vec<String>, Failure> {
-    let environment = Environment::read(match kind {
+    let environment = ProcessEnvironment::read(match kind {
         ProcessKind::Node => NODE_PREFIX,
         ProcessKind::Edge => EDGE_PREFIX,
     });
@@ -123,7 +125,7 @@ fn describe(cluster: &str, node: Option<u64>) -> String {
     }
 }
 
-fn to_text(report: &Report) -> String {
+fn to_text(report: &ConfigReport) -> String {
     let process = describe(&report.cluster, report.node);
     let mut lines = vec![format!("the configuration is valid for {process}")];
     lines.push(match report.certificate_days_left {

@@ -2,7 +2,7 @@
 //! configuration and only the secrets that it needs.
 
 use crate::cli::args::{Certs, ClusterInit};
-use crate::cli::output::{Failure, Format, command_line, show, table};
+use crate::cli::output::{Failure, OutputFormat, command_line, show, table};
 use crate::commands::certs::{self, PEPPER};
 use rustls_pki_types::ServerName;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use tollgate_node::members::MEMBERS_MAX;
+use tollgate_node::raft::members::MEMBERS_MAX;
 use tollgate_wire::certs::CA_CERTIFICATE;
 use tollgate_wire::identity::{PeerIdentity, Role};
 
@@ -22,7 +22,7 @@ const CA_DIR: &str = "ca";
 const ADMIN: &str = "admin";
 
 /// A node of the new cluster.
-struct Node<'a> {
+struct PlannedNode<'a> {
     id: u64,
     host: &'a str,
     quic_port: u16,
@@ -30,7 +30,7 @@ struct Node<'a> {
     metrics_port: u16,
 }
 
-impl Node<'_> {
+impl PlannedNode<'_> {
     /// The address at which other machines reach a port of this node.
     fn address(&self, port: u16) -> String {
         match self.host.parse() {
@@ -54,7 +54,7 @@ impl Node<'_> {
 
 /// What the command wrote.
 #[derive(Serialize)]
-struct Report {
+struct InitReport {
     directories: Vec<Directory>,
     /// The value for `TOLLGATE_ADDR`.
     addr: String,
@@ -69,7 +69,7 @@ struct Directory {
 }
 
 /// Runs the command. If it fails, it leaves nothing behind.
-pub(crate) fn run(format: Format, args: &ClusterInit) -> Result<(), Failure> {
+pub(crate) fn run(format: OutputFormat, args: &ClusterInit) -> Result<(), Failure> {
     check_names(args)?;
     let nodes = nodes(args)?;
     let created = fs::DirBuilder::new().mode(0o700).create(&args.dir);
@@ -102,7 +102,7 @@ fn check_names(args: &ClusterInit) -> Result<(), Failure> {
 }
 
 /// Pairs the hosts with their ports, and checks that no two listeners collide.
-fn nodes(args: &ClusterInit) -> Result<Vec<Node<'_>>, Failure> {
+fn nodes(args: &ClusterInit) -> Result<Vec<PlannedNode<'_>>, Failure> {
     let count = args.node.len();
     if count > MEMBERS_MAX {
         return Err(Failure::usage(format!(
@@ -125,7 +125,7 @@ fn nodes(args: &ClusterInit) -> Result<Vec<Node<'_>>, Failure> {
                 "--node: found `{host}`, expected a DNS name or an IP address without a port"
             )));
         }
-        let node = Node {
+        let node = PlannedNode {
             id,
             host,
             quic_port: port("--quic-port", &args.quic_port, index)?,
@@ -149,7 +149,7 @@ fn nodes(args: &ClusterInit) -> Result<Vec<Node<'_>>, Failure> {
     Ok(nodes)
 }
 
-fn write(args: &ClusterInit, nodes: &[Node<'_>]) -> Result<Report, Failure> {
+fn write(args: &ClusterInit, nodes: &[PlannedNode<'_>]) -> Result<InitReport, Failure> {
     let ca = args.dir.join(CA_DIR);
     let request = || Certs {
         dir: ca.clone(),
@@ -193,7 +193,7 @@ fn write(args: &ClusterInit, nodes: &[Node<'_>]) -> Result<Report, Failure> {
     record(&admin, "give it to the first administrator".to_owned());
     record(&ca, "keep it safe, and off the servers".to_owned());
     let addresses: Vec<String> = nodes.iter().map(|n| n.address(n.admin_port)).collect();
-    Ok(Report {
+    Ok(InitReport {
         directories,
         addr: addresses.join(","),
         tls_dir: admin.display().to_string(),
@@ -230,12 +230,12 @@ fn quoted_path(dir: &str, name: &str) -> String {
     toml::Value::from(Path::new(dir).join(name).display().to_string()).to_string()
 }
 
-fn node_file(args: &ClusterInit, node: &Node<'_>, nodes: &[Node<'_>]) -> String {
+fn node_file(args: &ClusterInit, node: &PlannedNode<'_>, nodes: &[PlannedNode<'_>]) -> String {
     let (cluster, id, host) = (&args.cluster, node.id, node.host);
     let data_dir = quoted_path(&args.data_dir, &format!("node-{id}"));
     let [quic, admin, metrics] =
         [node.quic_port, node.admin_port, node.metrics_port].map(|port| node.listener(port));
-    let member = |node: &Node<'_>| {
+    let member = |node: &PlannedNode<'_>| {
         let (id, quic) = (node.id, node.address(node.quic_port));
         format!("[[member]]\nnode = {id}\nquic = \"{quic}\"\n")
     };
@@ -264,10 +264,10 @@ file = "{PEPPER}"
     )
 }
 
-fn edge_file(args: &ClusterInit, name: &str, nodes: &[Node<'_>]) -> String {
+fn edge_file(args: &ClusterInit, name: &str, nodes: &[PlannedNode<'_>]) -> String {
     let cluster = &args.cluster;
     let journal = quoted_path(&args.journal_dir, &format!("{name}.journal"));
-    let seed = |node: &Node<'_>| {
+    let seed = |node: &PlannedNode<'_>| {
         let (id, address) = (node.id, node.address(node.quic_port));
         format!("  {{ id = {id}, address = \"{address}\" }},")
     };
@@ -292,7 +292,7 @@ key = "{name}.key"
     )
 }
 
-fn to_text(report: &Report) -> String {
+fn to_text(report: &InitReport) -> String {
     let rows = report.directories.iter();
     let rows = rows.map(|dir| vec![dir.path.clone(), dir.purpose.clone()]);
     let export = command_line([

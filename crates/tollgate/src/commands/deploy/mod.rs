@@ -6,7 +6,7 @@ pub(super) mod init;
 pub(super) mod wait;
 
 use crate::cli::args::{Cli, ConfigCommand, Deploy};
-use crate::cli::output::{Failure, Format, show};
+use crate::cli::output::{Failure, OutputFormat, show};
 use clap::CommandFactory;
 use serde_json::json;
 use std::path::Path;
@@ -15,7 +15,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// Fails if the configuration is invalid, or the man pages cannot be written.
-pub fn run(format: Format, command: &Deploy) -> Result<(), Failure> {
+pub fn run(format: OutputFormat, command: &Deploy) -> Result<(), Failure> {
     match command {
         Deploy::Config {
             command: ConfigCommand::Check(args),
@@ -24,7 +24,7 @@ pub fn run(format: Format, command: &Deploy) -> Result<(), Failure> {
     }
 }
 
-fn write_man_pages(format: Format, dir: &Path) -> Result<(), Failure> {
+fn write_man_pages(format: OutputFormat, dir: &Path) -> Result<(), Failure> {
     let shown = dir.display().to_string();
     std::fs::create_dir_all(dir)
         .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))

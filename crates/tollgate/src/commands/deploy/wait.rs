@@ -1,7 +1,7 @@
 //! `tollgate status --wait`: polls the nodes until all of them are in service.
 
 use crate::admin::client::AdminClient;
-use crate::cli::args::Reach;
+use crate::cli::args::ConnectionArgs;
 use crate::cli::output::{Exit, Failure};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -11,7 +11,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Returns the status of every given node, as soon as all of them are in service.
 pub(crate) async fn until_in_service(
-    reach: &Reach,
+    reach: &ConnectionArgs,
     limit: Duration,
 ) -> Result<Vec<Value>, Failure> {
     let mut obstacle = "a node did not respond".to_owned();
@@ -32,7 +32,7 @@ pub(crate) async fn until_in_service(
 }
 
 /// Asks each node once. Names are resolved every time, because a new host may not have one yet.
-async fn poll(reach: &Reach) -> Result<Vec<Value>, Failure> {
+async fn poll(reach: &ConnectionArgs) -> Result<Vec<Value>, Failure> {
     let client = AdminClient::from_args(reach).await?;
     let mut nodes = Vec::new();
     for host in &reach.or_dev().addr {

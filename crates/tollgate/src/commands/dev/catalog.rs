@@ -1,7 +1,7 @@
 //! Applies the catalog of `dev` at the start, and again whenever its file changes.
 
 use crate::admin::client::AdminClient;
-use crate::cli::output::{Exit, Failure, Format, say, warn};
+use crate::cli::output::{Exit, Failure, OutputFormat, say, warn};
 use crate::commands::{catalog, init};
 use crate::difference;
 use serde_json::{Value, json};
@@ -89,7 +89,7 @@ impl Catalog {
     }
 
     /// Waits until the file changes and the change has been applied. Broken edits are reported.
-    pub(super) async fn apply_next_change(&mut self, format: Format, admin: &AdminClient) {
+    pub(super) async fn apply_next_change(&mut self, format: OutputFormat, admin: &AdminClient) {
         let Some(path) = self.path.clone() else {
             return std::future::pending().await;
         };

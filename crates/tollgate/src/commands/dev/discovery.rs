@@ -4,7 +4,7 @@
 //! directory, even if `--data` puts the data elsewhere.
 
 use super::cluster::{self, DevNode};
-use crate::cli::args::Reach;
+use crate::cli::args::ConnectionArgs;
 use crate::cli::output::warn;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -57,7 +57,7 @@ impl Running {
     }
 }
 
-impl Reach {
+impl ConnectionArgs {
     /// These options, or those of the running `dev` if neither an address nor certificates were given.
     pub(crate) fn or_dev(&self) -> Self {
         let is_unset = self.addr.is_empty() && self.tls_dir.is_none();

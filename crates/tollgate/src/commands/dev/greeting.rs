@@ -5,7 +5,7 @@ use super::catalog::Catalog;
 use super::cluster::DevNode;
 use super::examples;
 use super::key::{self, Key};
-use crate::cli::output::{Format, say, warn};
+use crate::cli::output::{OutputFormat, say, warn};
 use crate::commands::init;
 use serde::Serialize;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -108,7 +108,7 @@ impl Greeting {
     /// Prints a key if the catalog had no active license until now.
     pub(super) async fn add_first_key(
         &mut self,
-        format: Format,
+        format: OutputFormat,
         node: &DevNode,
         edge: &Edge,
         catalog: &Catalog,

@@ -14,7 +14,7 @@ mod sample_api;
 mod settings;
 
 use super::edge;
-use crate::cli::output::{Failure, Format, show};
+use crate::cli::output::{Failure, OutputFormat, show};
 use catalog::Catalog;
 use clap::Args;
 use cluster::DevNode;
@@ -96,7 +96,7 @@ fn admin_address(text: &str) -> Result<SocketAddr, String> {
 /// # Errors
 /// Returns [`Failure`] if the catalog is wrong at the start, a port or the data directory is in use, or
 /// the node or the edge fails.
-pub async fn run(format: Format, args: &Dev) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &Dev) -> Result<(), Failure> {
     let terminated = pin!(super::terminated()?);
     let settings = Settings::read(args).await?;
     let catalog = Catalog::read(args.catalog.as_deref())?;
@@ -119,7 +119,7 @@ pub async fn run(format: Format, args: &Dev) -> Result<(), Failure> {
 
 /// Starts the edge, and serves until `terminated` completes.
 async fn serve(
-    format: Format,
+    format: OutputFormat,
     args: &Dev,
     node: &DevNode,
     mut catalog: Catalog,

@@ -11,15 +11,15 @@ use super::apply::{FILE_BYTES_MAX, SPLIT_HINT};
 use crate::admin::client::AdminClient;
 use crate::admin::responses;
 use crate::cli::args::Export;
-use crate::cli::output::{Exit, Failure, Format, Progress, show, warn};
+use crate::cli::output::{Exit, Failure, OutputFormat, TaskProgress, show, warn};
 use crate::cli::terminal::to_toml;
 use new_cluster::NewCluster;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::mem::take;
-use tollgate_core::catalog::Plan;
 use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::catalog::Plan;
 use tollgate_core::model::identity::Verifier;
 use tollgate_core::model::key_details::{KeyDetails, KeyKind};
 use tollgate_core::model::labels::Labels;
@@ -48,7 +48,7 @@ struct Exported {
 ///
 /// # Errors
 /// Fails with the node's error message, or if the catalog changed during every read.
-pub async fn run(format: Format, args: &Export) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &Export) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let node = client.first_that_answers().await?;
     let mut revision = revision_of(&node).await?;
@@ -73,9 +73,14 @@ pub async fn run(format: Format, args: &Export) -> Result<(), Failure> {
     ))
 }
 
-fn print(format: Format, args: &Export, exported: Exported, when: &str) -> Result<(), Failure> {
+fn print(
+    format: OutputFormat,
+    args: &Export,
+    exported: Exported,
+    when: &str,
+) -> Result<(), Failure> {
     exported.notes.iter().for_each(warn);
-    if format == Format::Json {
+    if format == OutputFormat::Json {
         return show(format, &exported.file, |_| String::new());
     }
     let mut text = if args.for_new_cluster {
@@ -126,7 +131,7 @@ async fn revision_of(node: &AdminClient) -> Result<String, Failure> {
 
 async fn read(
     node: &AdminClient,
-    format: Format,
+    format: OutputFormat,
     for_new_cluster: bool,
 ) -> Result<Exported, Failure> {
     let mut exported = Exported::default();
@@ -136,7 +141,7 @@ async fn read(
         false => None,
     };
     let end_page = |file: &mut CatalogFile, text: &mut String| {
-        if format == Format::Json {
+        if format == OutputFormat::Json {
             return Ok(());
         }
         let page = CatalogFile {
@@ -262,7 +267,7 @@ async fn each_page(
     kind: &str,
     mut take: impl FnMut(Vec<Value>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let progress = Progress::new(Format::Table, &format!("reading {kind}"), None);
+    let progress = TaskProgress::new(OutputFormat::Table, &format!("reading {kind}"), None);
     let path = format!("/admin/v1/{kind}");
     let read = responses::for_each_page(node, &path, kind, PAGE, |rows| {
         progress.advance(rows.len() as u64);

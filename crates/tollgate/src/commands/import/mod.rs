@@ -4,9 +4,9 @@ mod openapi;
 mod route_table;
 mod yaml;
 
-use crate::cli::args::Import;
+use crate::cli::args::ImportCommand;
 use crate::cli::input::{TreeSize, decode, read_at_most};
-use crate::cli::output::{Failure, Format, show, warn};
+use crate::cli::output::{Failure, OutputFormat, show, warn};
 use crate::cli::terminal::{one_line, to_toml};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -28,8 +28,8 @@ type Notes = BTreeSet<String>;
 ///
 /// # Errors
 /// Fails if the file cannot be read or is not an OpenAPI 3 or Swagger 2.0 document with operations.
-pub fn run(format: Format, command: &Import) -> Result<(), Failure> {
-    let Import::Openapi {
+pub fn run(format: OutputFormat, command: &ImportCommand) -> Result<(), Failure> {
+    let ImportCommand::Openapi {
         file: path,
         base_path,
     } = command;
@@ -39,9 +39,9 @@ pub fn run(format: Format, command: &Import) -> Result<(), Failure> {
     let text = written(&file, &notes)?;
     match format {
         // JSON has no comments.
-        Format::Json => notes.iter().for_each(|note| warn(one_line(note))),
-        Format::Table if notes.is_empty() => {}
-        Format::Table => warn("read the notes at the top of the output before you apply it"),
+        OutputFormat::Json => notes.iter().for_each(|note| warn(one_line(note))),
+        OutputFormat::Table if notes.is_empty() => {}
+        OutputFormat::Table => warn("read the notes at the top of the output before you apply it"),
     }
     let most = super::apply::DEFINITIONS_BYTES_MAX;
     if text.len() > most {

@@ -24,7 +24,7 @@ const SECURITY_BYTES_MAX: usize = 32 << 20;
 const NAME_OVERHEAD_BYTES: usize = 32;
 
 /// One method on one path.
-pub(super) struct Operation {
+pub(super) struct ApiOperation {
     /// The method, in upper case.
     pub(super) method: String,
     /// The path template, including the base path.
@@ -39,7 +39,7 @@ pub(super) fn operations(
     document: &Value,
     base_path: Option<&str>,
     notes: &mut Notes,
-) -> Result<Vec<Operation>, String> {
+) -> Result<Vec<ApiOperation>, String> {
     let swagger_base = swagger_base_path(document)?;
     let base_path = base_path.or(swagger_base);
     let (mut operations, mut security_bytes) = (Vec::new(), 0);
@@ -91,7 +91,7 @@ pub(super) fn operations(
                 )));
             }
             let id = operation["operationId"].as_str();
-            operations.push(Operation {
+            operations.push(ApiOperation {
                 scopes: scopes(security, &format!("{method} {path}"), notes).map_err(wrong)?,
                 id: id.map(|id| id.chars().take(TEXT_BYTES_MAX).collect()),
                 method,

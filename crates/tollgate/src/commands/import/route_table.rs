@@ -1,7 +1,7 @@
 //! Turns operations into routes with valid ids and patterns that do not conflict.
 
 use super::Notes;
-use super::openapi::Operation;
+use super::openapi::ApiOperation;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,10 @@ use tollgate_core::model::terms::{REQUESTS, Scope};
 /// How many characters of an id are left for a number that makes it unique.
 const NUMBER_CHARS: usize = 6;
 
-pub(super) fn routes(operations: Vec<Operation>, notes: &mut Notes) -> Result<Vec<Route>, String> {
+pub(super) fn routes(
+    operations: Vec<ApiOperation>,
+    notes: &mut Notes,
+) -> Result<Vec<Route>, String> {
     let (mut routes, mut ids) = (Vec::new(), BTreeSet::new());
     for operation in operations {
         let route = route(&operation, &mut ids, notes);
@@ -29,7 +32,7 @@ pub(super) fn routes(operations: Vec<Operation>, notes: &mut Notes) -> Result<Ve
 }
 
 fn route(
-    operation: &Operation,
+    operation: &ApiOperation,
     ids: &mut BTreeSet<Name>,
     notes: &mut Notes,
 ) -> Result<Route, String> {
@@ -56,7 +59,7 @@ fn route(
 }
 
 /// The `operationId`, or else the method and the path, made into a name that no other route has.
-fn unique_id(operation: &Operation, taken: &mut BTreeSet<Name>) -> Result<Name, String> {
+fn unique_id(operation: &ApiOperation, taken: &mut BTreeSet<Name>) -> Result<Name, String> {
     let slug = |text: &str| {
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"._".contains(c));
         Vec::from_iter(words.filter(|word| !word.is_empty())).join("-")
@@ -87,8 +90,8 @@ fn unique_id(operation: &Operation, taken: &mut BTreeSet<Name>) -> Result<Name, 
 }
 
 /// The pattern of an operation. A segment that patterns cannot express becomes a parameter.
-fn pattern(operation: &Operation, notes: &mut Notes) -> Result<Pattern, String> {
-    let Operation { method, path, .. } = operation;
+fn pattern(operation: &ApiOperation, notes: &mut Notes) -> Result<Pattern, String> {
+    let ApiOperation { method, path, .. } = operation;
     // Some documents tell operations on one path apart by a query or a fragment.
     let bare = path.split(['?', '#']).next().unwrap_or_default();
     let mut segments: Vec<String> = bare

@@ -28,13 +28,13 @@ const MAPPING_BYTES: usize = 768;
 const MARKS_AHEAD_MAX: usize = 500_000;
 
 #[derive(Clone)]
-struct Node {
+struct YamlNode {
     value: Value,
     bytes: usize,
     depth: usize,
 }
 
-impl Node {
+impl YamlNode {
     fn new(value: Value) -> Self {
         let bytes = match &value {
             Value::Object(_) => MAPPING_BYTES,
@@ -49,8 +49,8 @@ impl Node {
 }
 
 /// A list or mapping whose end has not been read.
-struct Open {
-    node: Node,
+struct OpenCollection {
+    node: YamlNode,
     anchor: usize,
     /// The key whose value comes next.
     key: Option<String>,
@@ -64,8 +64,11 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
         marks_ahead.get() <= MARKS_AHEAD_MAX
     }));
     let (mut size, mut line) = (TreeSize::default(), 1);
-    let (mut open, mut anchors, mut copied) =
-        (Vec::<Open>::new(), BTreeMap::<usize, Node>::new(), 0);
+    let (mut open, mut anchors, mut copied) = (
+        Vec::<OpenCollection>::new(),
+        BTreeMap::<usize, YamlNode>::new(),
+        0,
+    );
     loop {
         let next = parser.next_token();
         if marks_ahead.take() > MARKS_AHEAD_MAX {
@@ -80,7 +83,7 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
         size.containers += usize::from(matches!(event, Event::SequenceEnd | Event::MappingEnd));
         size.values += usize::from(!matches!(event, Event::SequenceEnd | Event::MappingEnd));
         size.check().map_err(|excess| too_large(&excess))?;
-        let mut copy = |node: &Node| {
+        let mut copy = |node: &YamlNode| {
             copied += node.bytes;
             let why = format!("the aliases expand to more than {COPIED_BYTES_MAX} bytes");
             (copied <= COPIED_BYTES_MAX)
@@ -97,11 +100,11 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
                 if open.len() >= DEPTH_MAX {
                     return Err(too_deep());
                 }
-                let node = Node::new(match event {
+                let node = YamlNode::new(match event {
                     Event::SequenceStart(..) => Value::Array(Vec::new()),
                     _ => Value::Object(Map::new()),
                 });
-                open.push(Open {
+                open.push(OpenCollection {
                     node,
                     anchor,
                     key: None,
@@ -115,10 +118,10 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
             Event::Scalar(text, TScalarStyle::Plain, anchor, _)
                 if matches!(&*text, "" | "~" | "null" | "Null" | "NULL") =>
             {
-                (Node::new(Value::Null), anchor)
+                (YamlNode::new(Value::Null), anchor)
             }
             // The parser's strings have spare capacity, which a copy does not.
-            Event::Scalar(text, _, anchor, _) => (Node::new(text.as_str().into()), anchor),
+            Event::Scalar(text, _, anchor, _) => (YamlNode::new(text.as_str().into()), anchor),
             Event::Alias(anchor) => {
                 let node = anchors
                     .get(&anchor)
@@ -144,8 +147,8 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
     }
 }
 
-impl Open {
-    fn add(&mut self, child: Node) -> Result<(), String> {
+impl OpenCollection {
+    fn add(&mut self, child: YamlNode) -> Result<(), String> {
         self.node.bytes += child.bytes;
         self.node.depth = self.node.depth.max(child.depth + 1);
         match (&mut self.node.value, self.key.take(), child.value) {

@@ -1,18 +1,18 @@
 //! `tollgate key import`: validates a file against the catalog, and then imports it in batches.
 
-use super::import_file::{self, FILE_BYTES_MAX, KeyFile, Row};
+use super::import_file::{self, FILE_BYTES_MAX, KeyFile, KeyFileRow};
 use crate::admin::client::AdminClient;
 use crate::cli::args::KeyImport;
 use crate::cli::input::read_at_most;
-use crate::cli::output::{Exit, Failure, Format, Progress, number, show, warn};
+use crate::cli::output::{Exit, Failure, OutputFormat, TaskProgress, number, show, warn};
 use crate::commands::change::if_match;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use tollgate_api::access::PendingChange;
-use tollgate_core::catalog::PROBLEMS_MAX;
 use tollgate_core::catalog::file::IMPORT_REQUEST_KEYS_MAX;
+use tollgate_core::model::problem::PROBLEMS_MAX;
 
 /// The space for keys in one request.
 const BATCH_BYTES_MAX: usize = tollgate_node::admin::BODY_BYTES_MAX / 2;
@@ -39,7 +39,7 @@ impl Summary {
     }
 }
 
-pub(super) async fn run(format: Format, args: &KeyImport) -> Result<(), Failure> {
+pub(super) async fn run(format: OutputFormat, args: &KeyImport) -> Result<(), Failure> {
     let parsed = import_file::parse(read(args)?, args.options);
     let KeyFile { rows, warnings } = parsed.map_err(|problems| invalid(args, problems))?;
     for warning in warnings {
@@ -48,13 +48,13 @@ pub(super) async fn run(format: Format, args: &KeyImport) -> Result<(), Failure>
     let client = AdminClient::from_args(&args.admin).await?;
     let batches = batches(&rows);
 
-    let progress = Progress::new(format, "checking keys", Some(rows.len() as u64));
+    let progress = TaskProgress::new(format, "checking keys", Some(rows.len() as u64));
     let checked = check(&client, args, &batches, &progress).await;
     progress.finish();
     let mut summary = checked?;
 
     if !args.dry_run && summary.imported > 0 {
-        let progress = Progress::new(format, "importing keys", Some(rows.len() as u64));
+        let progress = TaskProgress::new(format, "importing keys", Some(rows.len() as u64));
         let imported = import(&client, args, &batches, &progress).await;
         progress.finish();
         summary = imported?;
@@ -123,7 +123,7 @@ fn invalid(args: &KeyImport, mut problems: Vec<String>) -> Failure {
 }
 
 /// Divides the rows so that each batch fits one request.
-fn batches(rows: &[Row]) -> Vec<&[Row]> {
+fn batches(rows: &[KeyFileRow]) -> Vec<&[KeyFileRow]> {
     let (mut batches, mut start, mut bytes) = (Vec::new(), 0, 0);
     for (at, row) in rows.iter().enumerate() {
         let size = serde_json::to_vec(&row.entry).map_or(0, |json| json.len());
@@ -137,7 +137,7 @@ fn batches(rows: &[Row]) -> Vec<&[Row]> {
     batches
 }
 
-fn body(args: &KeyImport, batch: &[Row]) -> Value {
+fn body(args: &KeyImport, batch: &[KeyFileRow]) -> Value {
     let keys: Vec<_> = batch.iter().map(|row| &row.entry).collect();
     json!({ "keys": keys, "reason": args.change.reason })
 }
@@ -146,8 +146,8 @@ fn body(args: &KeyImport, batch: &[Row]) -> Value {
 async fn check(
     client: &AdminClient,
     args: &KeyImport,
-    batches: &[&[Row]],
-    progress: &Progress,
+    batches: &[&[KeyFileRow]],
+    progress: &TaskProgress,
 ) -> Result<Summary, Failure> {
     let base = if_match(&args.change);
     let headers = base.as_deref().map(|base| ("if-match", base));
@@ -176,7 +176,7 @@ async fn check(
 }
 
 /// Rewrites a node's problems with `keys[INDEX].FIELD` so that they name the line of the file.
-fn problems_by_line(failure: &Failure, batch: &[Row]) -> Vec<String> {
+fn problems_by_line(failure: &Failure, batch: &[KeyFileRow]) -> Vec<String> {
     let by_line = |text: &str| {
         let (index, problem) = text.split_once("keys[")?.1.split_once("].")?;
         let row = batch.get(index.parse::<usize>().ok()?)?;
@@ -188,8 +188,8 @@ fn problems_by_line(failure: &Failure, batch: &[Row]) -> Vec<String> {
 async fn import(
     client: &AdminClient,
     args: &KeyImport,
-    batches: &[&[Row]],
-    progress: &Progress,
+    batches: &[&[KeyFileRow]],
+    progress: &TaskProgress,
 ) -> Result<Summary, Failure> {
     let (mut summary, mut base) = (Summary::default(), if_match(&args.change));
     let mut waiting: Option<Box<PendingChange>> = None;

@@ -11,12 +11,12 @@ mod secret;
 
 use crate::cli::args::KeyFileOptions;
 use crate::cli::input;
-use columns::{COLUMNS, Column, Header};
+use columns::{COLUMNS, KeyFileColumn, KeyFileHeader};
 use hashbrown::HashTable;
 use std::collections::BTreeSet;
-use tollgate_core::catalog::PROBLEMS_MAX;
 use tollgate_core::catalog::file::ImportedKeyEntry;
 use tollgate_core::catalog::file::field::Field;
+use tollgate_core::model::problem::PROBLEMS_MAX;
 use tollgate_core::model::terms::ITEM_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -31,7 +31,7 @@ const ROW_BYTES_MAX: usize = ITEM_BYTES_MAX;
 
 /// One key of the file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Row {
+pub(super) struct KeyFileRow {
     /// The line on which it begins, from 1.
     pub(super) line: usize,
     pub(super) entry: ImportedKeyEntry,
@@ -40,7 +40,7 @@ pub(super) struct Row {
 /// A valid file.
 #[derive(Debug, Default)]
 pub(super) struct KeyFile {
-    pub(super) rows: Vec<Row>,
+    pub(super) rows: Vec<KeyFileRow>,
     /// What was left out or assumed.
     pub(super) warnings: BTreeSet<String>,
 }
@@ -51,9 +51,9 @@ pub(super) struct KeyFile {
 /// Returns up to [`PROBLEMS_MAX`] problems, each with its line.
 pub(super) fn parse(bytes: Vec<u8>, options: KeyFileOptions) -> Result<KeyFile, Vec<String>> {
     let text = input::decode(bytes, FILE_BYTES_MAX).map_err(|problem| vec![problem])?;
-    let mut reader = Reader {
+    let mut reader = KeyFileReader {
         options,
-        ..Reader::default()
+        ..KeyFileReader::default()
     };
     match text.trim_start().starts_with(['{', '[']) {
         true => json_rows::read(&text, &mut reader),
@@ -71,7 +71,7 @@ pub(super) fn parse(bytes: Vec<u8>, options: KeyFileOptions) -> Result<KeyFile, 
 
 /// Collects the rows of either format.
 #[derive(Default)]
-struct Reader {
+struct KeyFileReader {
     options: KeyFileOptions,
     file: KeyFile,
     /// The indexes of the rows, by their `sha256`.
@@ -79,7 +79,7 @@ struct Reader {
     problems: Vec<String>,
 }
 
-impl Reader {
+impl KeyFileReader {
     fn problem(&mut self, line: usize, problem: &str) {
         self.problems.push(format!("line {line}: {problem}"));
     }
@@ -96,8 +96,8 @@ impl Reader {
     }
 
     /// Reads the names of the columns, and warns of those that are ignored.
-    fn header(&mut self, names: &[&str]) -> Result<Header, String> {
-        let header = Header::of(names)?;
+    fn header(&mut self, names: &[&str]) -> Result<KeyFileHeader, String> {
+        let header = KeyFileHeader::of(names)?;
         for label in header.ignored() {
             self.warn(format!("{label} is ignored"));
         }
@@ -111,7 +111,7 @@ impl Reader {
         let Some(&first) = self.seen.find(hash(&entry), is_same_key) else {
             self.seen
                 .insert_unique(hash(&entry), rows.len(), |at| hash(&rows[*at].entry));
-            rows.push(Row { line, entry });
+            rows.push(KeyFileRow { line, entry });
             return match rows.len() <= ROWS_MAX {
                 true => Ok(()),
                 false => Err(format!("the file has more than {ROWS_MAX} keys. Split it")),
@@ -129,20 +129,24 @@ impl Reader {
     }
 
     /// Converts the cells of a row. The caller validates the result.
-    fn entry(&mut self, header: &Header, cells: &[&str]) -> Result<ImportedKeyEntry, String> {
+    fn entry(
+        &mut self,
+        header: &KeyFileHeader,
+        cells: &[&str],
+    ) -> Result<ImportedKeyEntry, String> {
         let (mut entry, mut key) = (ImportedKeyEntry::default(), None);
         for (at, &cell) in cells.iter().enumerate() {
             match header.column(at) {
                 // A key that is not said to be in use may be blocked.
-                Column::InUse => header.check_other(at, cell)?,
+                KeyFileColumn::InUse => header.check_other(at, cell)?,
                 _ if cell.is_empty() => {}
-                Column::Key => key = Some(cell),
-                Column::License => cell.clone_into(&mut entry.license),
+                KeyFileColumn::Key => key = Some(cell),
+                KeyFileColumn::License => cell.clone_into(&mut entry.license),
                 _ if is_null(cell) => {}
-                Column::Sha256 => entry.sha256 = secret::stated_hash(cell)?,
-                Column::Name => entry.name = Some(cell.to_owned()),
-                Column::Scopes => entry.scopes = Some(scopes(cell)?),
-                Column::Expires => {
+                KeyFileColumn::Sha256 => entry.sha256 = secret::stated_hash(cell)?,
+                KeyFileColumn::Name => entry.name = Some(cell.to_owned()),
+                KeyFileColumn::Scopes => entry.scopes = Some(scopes(cell)?),
+                KeyFileColumn::Expires => {
                     let expiry = expiry::read(cell, self.options.date_order);
                     let expiry = expiry.map_err(|problem| format!("expires: {problem}"))?;
                     if expiry.assumes_utc {
@@ -173,7 +177,7 @@ impl Reader {
     }
 
     /// Adds a row, or its problem.
-    fn row(&mut self, line: usize, header: &Header, cells: &[&str]) {
+    fn row(&mut self, line: usize, header: &KeyFileHeader, cells: &[&str]) {
         let added = self.entry(header, cells).and_then(|entry| {
             entry.validate().map_err(|problem| problem.to_string())?;
             self.add(line, entry)

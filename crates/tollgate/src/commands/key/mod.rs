@@ -7,11 +7,11 @@ mod target;
 use super::change::post;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::{filtered, pages};
-use crate::cli::args::{Change, Key, Keys, Reach};
-use crate::cli::output::{Failure, Format, say, show, table};
+use crate::cli::args::{ChangeArgs, ConnectionArgs, KeyCommand, KeysArgs};
+use crate::cli::output::{Failure, OutputFormat, say, show, table};
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
-use target::Target;
+use target::LocatedKey;
 use tollgate_core::base::time::LedgerTime;
 
 /// The number of rows requested per page.
@@ -21,9 +21,9 @@ const PAGE: usize = 1000;
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, command: &Key) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &KeyCommand) -> Result<(), Failure> {
     match command {
-        Key::Create {
+        KeyCommand::Create {
             license,
             environment,
             scopes,
@@ -55,32 +55,32 @@ pub async fn run(format: Format, command: &Key) -> Result<(), Failure> {
             show(format, &made, |made| created(made, license))?;
             secret_arrived(&made["credential"], change)
         }
-        Key::Rotate {
+        KeyCommand::Rotate {
             id,
             overlap,
             change,
             admin,
         } => {
-            let target = Target::find(admin, id, change).await?;
+            let target = LocatedKey::find(admin, id, change).await?;
             let body = json!({ "overlap_ms": overlap.0, "reason": change.reason });
             let made = target.post("rotate", change, &body).await?;
             show(format, &made, |made| rotated(made, &overlap.to_string()))?;
             secret_arrived(&made["credential"], change)
         }
-        Key::Revoke { id, change, admin } => {
+        KeyCommand::Revoke { id, change, admin } => {
             let words = ["revoke", "is revoked", "was already revoked"];
             set_state(format, (admin, id, change), words).await
         }
-        Key::Suspend { id, change, admin } => {
+        KeyCommand::Suspend { id, change, admin } => {
             let words = ["suspend", "is suspended", "was already suspended"];
             set_state(format, (admin, id, change), words).await
         }
-        Key::Resume { id, change, admin } => {
+        KeyCommand::Resume { id, change, admin } => {
             let words = ["resume", "is resumed", "was not suspended"];
             set_state(format, (admin, id, change), words).await
         }
-        Key::Import(args) => import::run(format, args).await,
-        Key::List { of, admin } => {
+        KeyCommand::Import(args) => import::run(format, args).await,
+        KeyCommand::List { of, admin } => {
             let client = AdminClient::from_args(admin).await?;
             list(format, &client, of).await
         }
@@ -89,11 +89,11 @@ pub async fn run(format: Format, command: &Key) -> Result<(), Failure> {
 
 /// Revokes, suspends or resumes a key, and says whether that changed anything.
 async fn set_state(
-    format: Format,
-    (admin, typed, change): (&Reach, &str, &Change),
+    format: OutputFormat,
+    (admin, typed, change): (&ConnectionArgs, &str, &ChangeArgs),
     [action, changed, unchanged]: [&str; 3],
 ) -> Result<(), Failure> {
-    let target = Target::find(admin, typed, change).await?;
+    let target = LocatedKey::find(admin, typed, change).await?;
     let body = json!({ "reason": change.reason });
     let done = target.post(action, change, &body).await?;
     show(format, &done, |done| match done["changed"].as_u64() {
@@ -104,7 +104,7 @@ async fn set_state(
 
 /// Fails if the response has no secret although the idempotency key was generated just now. An
 /// earlier attempt of this command must then have created the secret, and its response was lost.
-pub(super) fn secret_arrived(secret: &Value, change: &Change) -> Result<(), Failure> {
+pub(super) fn secret_arrived(secret: &Value, change: &ChangeArgs) -> Result<(), Failure> {
     match (secret, &change.idempotency_key) {
         (Value::Null, None) => Err(Failure::failed(
             "the secret was generated, but the node failed before its response arrived, so the \
@@ -162,7 +162,7 @@ fn created_secret(made: &Value, license: &str) -> String {
     }
 }
 
-async fn list(format: Format, client: &AdminClient, of: &Keys) -> Result<(), Failure> {
+async fn list(format: OutputFormat, client: &AdminClient, of: &KeysArgs) -> Result<(), Failure> {
     let filters = [
         ("customer", of.customer.as_deref()),
         ("license", of.license.as_deref()),

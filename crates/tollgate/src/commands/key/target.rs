@@ -4,7 +4,7 @@
 
 use crate::admin::client::AdminClient;
 use crate::admin::responses::encode;
-use crate::cli::args::{Change, Reach};
+use crate::cli::args::{ChangeArgs, ConnectionArgs};
 use crate::cli::output::{Exit, Failure};
 use crate::commands::change::post_as;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use tollgate_core::model::key_details::SHARED_SECRET_PREFIX;
 const STDIN: &str = "-";
 
 /// A key that was found.
-pub(super) struct Target {
+pub(super) struct LocatedKey {
     /// Its public id.
     pub(super) id: String,
     client: AdminClient,
@@ -26,12 +26,12 @@ pub(super) struct Target {
     command: Vec<String>,
 }
 
-impl Target {
+impl LocatedKey {
     /// Finds the key that `argument` names.
     pub(super) async fn find(
-        admin: &Reach,
+        admin: &ConnectionArgs,
         argument: &str,
-        change: &Change,
+        change: &ChangeArgs,
     ) -> Result<Self, Failure> {
         let typed = match argument {
             STDIN => read_stdin()?,
@@ -63,7 +63,7 @@ impl Target {
     pub(super) async fn post(
         &self,
         action: &str,
-        change: &Change,
+        change: &ChangeArgs,
         body: &Value,
     ) -> Result<Value, Failure> {
         let path = format!("/admin/v1/keys/{}/{action}", encode(&self.id));

@@ -1,8 +1,8 @@
 //! `tollgate customer`: creates, shows, lists and updates customers.
 
-use super::{Resource, create, get, given, list, or_dash, update};
+use super::{ResourceView, create, get, given, list, or_dash, update};
 use crate::cli::args;
-use crate::cli::output::{Failure, Format};
+use crate::cli::output::{Failure, OutputFormat};
 use crate::cli::terminal::one_line;
 use tollgate_api::catalog::{Customer, CustomerPatch, NewCustomer};
 
@@ -10,9 +10,9 @@ use tollgate_api::catalog::{Customer, CustomerPatch, NewCustomer};
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, command: &args::Customer) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &args::CustomerCommand) -> Result<(), Failure> {
     match command {
-        args::Customer::Create { fields, target } => {
+        args::CustomerCommand::Create { fields, target } => {
             let fields = fields.clone();
             let request = NewCustomer {
                 id: target.id.clone(),
@@ -24,11 +24,11 @@ pub async fn run(format: Format, command: &args::Customer) -> Result<(), Failure
             };
             create::<Customer>(format, target, &request).await
         }
-        args::Customer::Get(target) => get::<Customer>(format, target).await,
-        args::Customer::List { search, admin } => {
+        args::CustomerCommand::Get(target) => get::<Customer>(format, target).await,
+        args::CustomerCommand::List { search, admin } => {
             list::<Customer>(format, admin, &[("q", search.as_deref())]).await
         }
-        args::Customer::Update {
+        args::CustomerCommand::Update {
             fields,
             unset,
             unset_metadata,
@@ -52,7 +52,7 @@ pub async fn run(format: Format, command: &args::Customer) -> Result<(), Failure
     }
 }
 
-impl Resource for Customer {
+impl ResourceView for Customer {
     const COLLECTION: &str = "customers";
     const COLUMNS: &[&str] = &["customer", "name", "time zone", "billing day"];
 

@@ -1,8 +1,8 @@
 //! `tollgate license`: creates, shows, lists and updates licenses.
 
-use super::{Resource, create, get, given, list, or_dash, update};
+use super::{ResourceView, create, get, given, list, or_dash, update};
 use crate::cli::args;
-use crate::cli::output::{Failure, Format, number};
+use crate::cli::output::{Failure, OutputFormat, number};
 use serde_json::json;
 use tollgate_api::catalog::{Amount, License, LicensePatch, NewLicense};
 use tollgate_core::base::time::LedgerTime;
@@ -11,9 +11,9 @@ use tollgate_core::base::time::LedgerTime;
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, command: &args::License) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &args::LicenseCommand) -> Result<(), Failure> {
     match command {
-        args::License::Create {
+        args::LicenseCommand::Create {
             customer,
             plan,
             fields,
@@ -36,11 +36,11 @@ pub async fn run(format: Format, command: &args::License) -> Result<(), Failure>
             };
             create::<License>(format, target, &request).await
         }
-        args::License::Get(target) => get::<License>(format, target).await,
-        args::License::List { customer, admin } => {
+        args::LicenseCommand::Get(target) => get::<License>(format, target).await,
+        args::LicenseCommand::List { customer, admin } => {
             list::<License>(format, admin, &[("customer", customer.as_deref())]).await
         }
-        args::License::Update {
+        args::LicenseCommand::Update {
             plan,
             on_switch,
             fields,
@@ -65,7 +65,7 @@ pub async fn run(format: Format, command: &args::License) -> Result<(), Failure>
     }
 }
 
-impl Resource for License {
+impl ResourceView for License {
     const COLLECTION: &str = "licenses";
     const COLUMNS: &[&str] = &["license", "customer", "plan", "status", "expires"];
 

@@ -9,8 +9,8 @@ pub mod signup;
 use super::change::send;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::{encode, filtered, pages};
-use crate::cli::args::{Reach, ResourceChange, ResourceId};
-use crate::cli::output::{Failure, Format, say, show, table};
+use crate::cli::args::{ConnectionArgs, ResourceChange, ResourceId};
+use crate::cli::output::{Failure, OutputFormat, say, show, table};
 use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 const PAGE: usize = 1000;
 
 /// A kind of resource, as the commands fetch and print it.
-trait Resource: Serialize + DeserializeOwned {
+trait ResourceView: Serialize + DeserializeOwned {
     /// The last part of its path, which is also the field of its listing.
     const COLLECTION: &str;
     /// The columns of its table.
@@ -33,8 +33,8 @@ trait Resource: Serialize + DeserializeOwned {
     fn details(&self) -> Vec<String>;
 }
 
-async fn create<R: Resource>(
-    format: Format,
+async fn create<R: ResourceView>(
+    format: OutputFormat,
     target: &ResourceChange,
     request: &impl Serialize,
 ) -> Result<(), Failure> {
@@ -52,8 +52,8 @@ async fn create<R: Resource>(
 }
 
 /// Sends a patch. `unset` names the options whose fields are restored to their defaults.
-async fn update<R: Resource>(
-    format: Format,
+async fn update<R: ResourceView>(
+    format: OutputFormat,
     target: &ResourceChange,
     patch: &impl Serialize,
     unset: &[String],
@@ -87,14 +87,14 @@ async fn update<R: Resource>(
     show_one(format, &typed::<R>(updated)?)
 }
 
-async fn get<R: Resource>(format: Format, target: &ResourceId) -> Result<(), Failure> {
+async fn get<R: ResourceView>(format: OutputFormat, target: &ResourceId) -> Result<(), Failure> {
     let client = AdminClient::from_args(&target.admin).await?;
     show_one(format, &client.get::<R>(&path_of::<R>(&target.id)).await?)
 }
 
-async fn list<R: Resource>(
-    format: Format,
-    admin: &Reach,
+async fn list<R: ResourceView>(
+    format: OutputFormat,
+    admin: &ConnectionArgs,
     filters: &[(&str, Option<&str>)],
 ) -> Result<(), Failure> {
     let client = AdminClient::from_args(admin).await?;
@@ -109,11 +109,11 @@ async fn list<R: Resource>(
     })
 }
 
-fn path_of<R: Resource>(id: &str) -> String {
+fn path_of<R: ResourceView>(id: &str) -> String {
     format!("/admin/v1/{}/{}", R::COLLECTION, encode(id))
 }
 
-fn show_one<R: Resource>(format: Format, resource: &R) -> Result<(), Failure> {
+fn show_one<R: ResourceView>(format: OutputFormat, resource: &R) -> Result<(), Failure> {
     show(format, resource, |resource| {
         let mut lines = vec![table(R::COLUMNS, [resource.row()])];
         lines.extend(resource.details());

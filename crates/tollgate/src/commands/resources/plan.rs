@@ -1,8 +1,8 @@
 //! `tollgate plan`: creates, shows, lists and updates plans.
 
-use super::{Resource, create, get, given, list, or_dash, update};
+use super::{ResourceView, create, get, given, list, or_dash, update};
 use crate::cli::args;
-use crate::cli::output::{Failure, Format};
+use crate::cli::output::{Failure, OutputFormat};
 use crate::cli::terminal::to_toml;
 use std::collections::BTreeMap;
 use tollgate_api::catalog::{NewPlan, Plan, PlanPatch};
@@ -11,9 +11,9 @@ use tollgate_api::catalog::{NewPlan, Plan, PlanPatch};
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, command: &args::Plan) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, command: &args::PlanCommand) -> Result<(), Failure> {
     match command {
-        args::Plan::Create { fields, target } => {
+        args::PlanCommand::Create { fields, target } => {
             let fields = fields.clone();
             let request = NewPlan {
                 id: target.id.clone(),
@@ -26,9 +26,9 @@ pub async fn run(format: Format, command: &args::Plan) -> Result<(), Failure> {
             };
             create::<Plan>(format, target, &request).await
         }
-        args::Plan::Get(target) => get::<Plan>(format, target).await,
-        args::Plan::List { admin } => list::<Plan>(format, admin, &[]).await,
-        args::Plan::Update {
+        args::PlanCommand::Get(target) => get::<Plan>(format, target).await,
+        args::PlanCommand::List { admin } => list::<Plan>(format, admin, &[]).await,
+        args::PlanCommand::Update {
             fields,
             unset,
             target,
@@ -47,7 +47,7 @@ pub async fn run(format: Format, command: &args::Plan) -> Result<(), Failure> {
     }
 }
 
-impl Resource for Plan {
+impl ResourceView for Plan {
     const COLLECTION: &str = "plans";
     const COLUMNS: &[&str] = &["plan", "version", "limits", "seats"];
 

@@ -3,7 +3,7 @@
 use super::{given, typed};
 use crate::admin::client::AdminClient;
 use crate::cli::args;
-use crate::cli::output::{Failure, Format, show};
+use crate::cli::output::{Failure, OutputFormat, show};
 use crate::commands::change::post;
 use crate::commands::key::secret_arrived;
 use serde_json::json;
@@ -13,7 +13,7 @@ use tollgate_api::catalog::{CustomerEntry, SignedUp, Signup, SignupKey, SignupLi
 ///
 /// # Errors
 /// Fails with the node's error message, or if the response with the secret was lost.
-pub async fn run(format: Format, args: &args::Signup) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &args::SignupArgs) -> Result<(), Failure> {
     let (customer, change) = (args.customer.clone(), &args.target.change);
     let request = Signup {
         customer: CustomerEntry {

@@ -6,8 +6,10 @@ use super::change::{post, send};
 use super::unknown_filter::warn_if_unknown;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::{self, encode};
-use crate::cli::args::{self, BillingSettings, Change, Overlap, Reach, StatementCommand};
-use crate::cli::output::{Failure, Format, say, show};
+use crate::cli::args::{
+    self, BillingSettingsArgs, ChangeArgs, ConnectionArgs, Overlap, StatementCommand,
+};
+use crate::cli::output::{Failure, OutputFormat, say, show};
 use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -24,7 +26,7 @@ const PAGE: usize = 1000;
 ///
 /// # Errors
 /// Fails with the node's error message.
-pub async fn run(format: Format, args: &args::Statement) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &args::StatementArgs) -> Result<(), Failure> {
     match &args.command {
         None => {
             let license = args.license.as_deref().unwrap_or_default();
@@ -88,16 +90,16 @@ fn decode<T: DeserializeOwned>(response: Value) -> Result<T, Failure> {
         .map_err(|error| Failure::failed(format!("the node sent an invalid response: {error}")))
 }
 
-async fn show_one(format: Format, admin: &Reach, path: &str) -> Result<(), Failure> {
+async fn show_one(format: OutputFormat, admin: &ConnectionArgs, path: &str) -> Result<(), Failure> {
     let client = AdminClient::from_args(admin).await?;
     show(format, &client.get(path).await?, text::statement)
 }
 
 async fn change_one(
-    format: Format,
-    admin: &Reach,
+    format: OutputFormat,
+    admin: &ConnectionArgs,
     path: &str,
-    change: &Change,
+    change: &ChangeArgs,
     body: &Value,
 ) -> Result<(), Failure> {
     let client = AdminClient::from_args(admin).await?;
@@ -106,7 +108,7 @@ async fn change_one(
 }
 
 async fn list(
-    format: Format,
+    format: OutputFormat,
     client: &AdminClient,
     [customer, license, period]: [Option<&str>; 3],
 ) -> Result<(), Failure> {
@@ -126,12 +128,12 @@ async fn list(
     show(format, &statements, |statements| text::list(statements))
 }
 
-async fn settings(format: Format, args: &BillingSettings) -> Result<(), Failure> {
+async fn settings(format: OutputFormat, args: &BillingSettingsArgs) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let settings: api::BillingSettings = match &args.reason {
         None => client.get(SETTINGS_PATH).await?,
         Some(reason) => {
-            let change = Change {
+            let change = ChangeArgs {
                 reason: reason.clone(),
                 idempotency_key: args.idempotency_key.clone(),
                 base_revision: None,

@@ -4,7 +4,7 @@ use super::page;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::filtered;
 use crate::cli::args::{RecordFormat, UsageExport};
-use crate::cli::output::{Failure, Format, csv_rows, number, show, verbatim, warn};
+use crate::cli::output::{Failure, OutputFormat, csv_rows, number, show, verbatim, warn};
 use crate::commands::unknown_filter::warn_if_unknown;
 use serde::Serialize;
 use serde_json::json;
@@ -19,7 +19,7 @@ const CSV_HEADER: &str =
 
 /// What an export has written.
 #[derive(Debug, Default, Serialize)]
-struct Exported {
+struct ExportedUsage {
     records: u64,
     /// The number of the last record, for `--after`.
     last: Option<u64>,
@@ -28,7 +28,7 @@ struct Exported {
     warnings: BTreeSet<String>,
 }
 
-pub(super) async fn run(format: Format, args: &UsageExport) -> Result<(), Failure> {
+pub(super) async fn run(format: OutputFormat, args: &UsageExport) -> Result<(), Failure> {
     let client = AdminClient::from_args(&args.admin).await?;
     let exported = match &args.file {
         Some(path) => to_file(&client, args, path).await?,
@@ -67,7 +67,7 @@ async fn to_file(
     client: &AdminClient,
     args: &UsageExport,
     path: &Path,
-) -> Result<Exported, Failure> {
+) -> Result<ExportedUsage, Failure> {
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
     let part = PathBuf::from(part);
@@ -91,7 +91,7 @@ async fn export(
     client: &AdminClient,
     args: &UsageExport,
     mut write: impl FnMut(&str) -> Result<(), Failure>,
-) -> Result<Exported, Failure> {
+) -> Result<ExportedUsage, Failure> {
     let filters = [
         ("customer", args.customer.as_deref()),
         ("license", args.license.as_deref()),
@@ -102,7 +102,7 @@ async fn export(
     ];
     let path = filtered("/admin/v1/usage/records", &filters);
     let mut after = args.after.map(|after| after.to_string());
-    let mut exported = Exported::default();
+    let mut exported = ExportedUsage::default();
     // The header waits for the first page, so that a rejected request prints nothing.
     let mut text = match args.format {
         RecordFormat::Csv => CSV_HEADER.to_owned(),

@@ -7,8 +7,8 @@ mod reconcile;
 use super::change::post;
 use crate::admin::client::AdminClient;
 use crate::admin::responses::filtered;
-use crate::cli::args::{Usage, UsageCommand};
-use crate::cli::output::{Failure, Format, show};
+use crate::cli::args::{UsageArgs, UsageCommand};
+use crate::cli::output::{Failure, OutputFormat, show};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tollgate_api::usage::SealUsage;
@@ -17,7 +17,7 @@ use tollgate_api::usage::SealUsage;
 ///
 /// # Errors
 /// Fails with the node's error message, or if reconciling finds a difference.
-pub async fn run(format: Format, args: &Usage) -> Result<(), Failure> {
+pub async fn run(format: OutputFormat, args: &UsageArgs) -> Result<(), Failure> {
     match &args.command {
         None => super::inspect::usage(format, args).await,
         Some(UsageCommand::Export(args)) => export::run(format, args).await,

@@ -7,7 +7,7 @@
 use super::{hashed, page};
 use crate::admin::client::AdminClient;
 use crate::admin::responses::filtered;
-use crate::cli::output::{Failure, Format, number, show};
+use crate::cli::output::{Failure, OutputFormat, number, show};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ const LATE_USAGE_LEAD_MS: u64 = 62 * 24 * 3_600_000;
 
 /// The result of the comparison.
 #[derive(Debug, Default, Serialize)]
-struct Report {
+struct ReconcileReport {
     agrees: bool,
     licenses: u64,
     closed_statements: u64,
@@ -53,7 +53,7 @@ impl Pair {
 
 /// The sums of one license.
 #[derive(Debug, Default)]
-struct Sums {
+struct LicenseSums {
     newest: u64,
     counted_from_ms: u64,
     /// By period and meter.
@@ -65,15 +65,15 @@ struct Sums {
 
 /// Collects the totals, then the statements and the records, and compares them.
 #[derive(Debug, Default)]
-struct Comparison {
-    licenses: BTreeMap<String, Sums>,
+struct Reconciliation {
+    licenses: BTreeMap<String, LicenseSums>,
     records_from_ms: u64,
     /// The resource and the hash that each audit entry must have, by its number.
     hashes: BTreeMap<u64, (String, String)>,
-    report: Report,
+    report: ReconcileReport,
 }
 
-impl Comparison {
+impl Reconciliation {
     fn add_totals(&mut self, totals: LicenseTotals) {
         let sums = self.licenses.entry(totals.license).or_default();
         (sums.newest, sums.counted_from_ms) = (totals.newest, totals.counted_from_ms);
@@ -177,7 +177,7 @@ impl Comparison {
         }
     }
 
-    fn finish(self) -> Report {
+    fn finish(self) -> ReconcileReport {
         let mut report = self.report;
         for (license, sums) in &self.licenses {
             report.licenses += 1;
@@ -202,13 +202,13 @@ impl Comparison {
 }
 
 #[derive(Deserialize)]
-struct AuditPage {
+struct AuditEntries {
     entries: Vec<AuditEntry>,
 }
 
-async fn compare(client: &AdminClient, license: Option<&str>) -> Result<Report, Failure> {
+async fn compare(client: &AdminClient, license: Option<&str>) -> Result<ReconcileReport, Failure> {
     let path = |listing: &str| filtered(&format!("/admin/v1/{listing}"), &[("license", license)]);
-    let mut comparison = Comparison::default();
+    let mut comparison = Reconciliation::default();
     let mut after = None;
     loop {
         let found: LicenseTotalsPage =
@@ -245,14 +245,14 @@ async fn compare(client: &AdminClient, license: Option<&str>) -> Result<Report, 
     }
     while let Some(seq) = comparison.hashes.keys().next() {
         let before = seq.saturating_sub(1).to_string();
-        let found: AuditPage = page(client, "/admin/v1/audit", Some(&before)).await?;
+        let found: AuditEntries = page(client, "/admin/v1/audit", Some(&before)).await?;
         comparison.add_audit(&found.entries);
     }
     Ok(comparison.finish())
 }
 
 pub(super) async fn run(
-    format: Format,
+    format: OutputFormat,
     client: &AdminClient,
     license: Option<&str>,
 ) -> Result<(), Failure> {
@@ -268,7 +268,7 @@ pub(super) async fn run(
     ))
 }
 
-fn to_text(report: &Report) -> String {
+fn to_text(report: &ReconcileReport) -> String {
     let mut lines = vec![
         format!("Licenses:           {}", number(report.licenses)),
         format!("Closed statements:  {}", number(report.closed_statements)),
@@ -303,7 +303,7 @@ mod tests {
                 units,
             }]
         };
-        let mut comparison = Comparison::default();
+        let mut comparison = Reconciliation::default();
         comparison.add_totals(LicenseTotals {
             license: "acme".into(),
             newest: 2,
@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn a_statement_without_its_audit_entry_is_a_difference() {
-        let mut comparison = Comparison::default();
+        let mut comparison = Reconciliation::default();
         let audited = ("statement/acme/2027-01".to_owned(), "00".to_owned());
         comparison.hashes.insert(7, audited);
         comparison.add_audit(&[]);

@@ -5,7 +5,7 @@
 //!     target-status received sent "request" …
 //! ```
 
-use super::record::Record;
+use super::record::LogRecord;
 use super::time;
 use super::words::{Words, duration, number, status};
 use crate::logs::address::without_port;
@@ -16,14 +16,14 @@ use std::time::Duration;
 const TYPES: [&str; 6] = ["http", "https", "h2", "grpcs", "ws", "wss"];
 
 /// Returns `None` if the line is not in this format.
-pub(super) fn parse(line: &str, record: &mut Record) -> Option<Result<(), BadReason>> {
+pub(super) fn parse(line: &str, record: &mut LogRecord) -> Option<Result<(), BadReason>> {
     let mut words = Words(line);
     words.next().filter(|word| TYPES.contains(word))?;
     record.time_ms = time::iso_8601(words.next()?)?;
     Some(parse_fields(words, record))
 }
 
-fn parse_fields(mut words: Words<'_>, record: &mut Record) -> Result<(), BadReason> {
+fn parse_fields(mut words: Words<'_>, record: &mut LogRecord) -> Result<(), BadReason> {
     record.set_client(without_port(words.nth(1).ok_or(BadReason::Client)?))?;
     let _target = words.next();
     // Each of the three times is -1 if the request reached no target.

@@ -4,7 +4,7 @@
 //! [vhost] client identity user [time] "request" status bytes ["referrer" "agent" ["forwarded-for"]]
 //! ```
 
-use super::record::Record;
+use super::record::LogRecord;
 use super::time;
 use super::words::{Words, duration, number};
 use crate::logs::parser::BadReason;
@@ -15,7 +15,7 @@ pub(super) fn parse(
     head: &str,
     time: &str,
     tail: &str,
-    record: &mut Record,
+    record: &mut LogRecord,
 ) -> Result<(), BadReason> {
     parse_head(without_syslog_header(head), record)?;
     record.time_ms = time::common_log(time).ok_or(BadReason::Time)?;
@@ -49,7 +49,7 @@ fn without_syslog_header(head: &str) -> &str {
 }
 
 /// Parses `[vhost] client identity user`.
-fn parse_head(head: &str, record: &mut Record) -> Result<(), BadReason> {
+fn parse_head(head: &str, record: &mut LogRecord) -> Result<(), BadReason> {
     let (mut client, rest) = split_list(head).ok_or(BadReason::Fields)?;
     let user = match user_after_identity(rest) {
         Some(user) => user,
@@ -86,7 +86,7 @@ fn user_after_identity(text: &str) -> Option<&str> {
 }
 
 /// Reads what well-known formats append after the user agent, and ignores anything else.
-fn parse_extensions(mut words: Words<'_>, record: &mut Record) {
+fn parse_extensions(mut words: Words<'_>, record: &mut LogRecord) {
     let seconds = |word: &str| duration(word, 1.0).filter(|_| word.contains('.'));
     let is_quoted = words.is_at_quote();
     let Some(first) = words.next() else {

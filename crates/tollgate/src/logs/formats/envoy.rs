@@ -5,19 +5,19 @@
 //!     "forwarded-for" "agent" "id" "authority" "upstream" [cluster upstream-local local remote]
 //! ```
 
-use super::record::Record;
+use super::record::LogRecord;
 use super::time;
 use super::words::{Words, duration, number, status};
 use crate::logs::parser::BadReason;
 
 /// Returns `None` if the line is not in this format.
-pub(super) fn parse(line: &str, record: &mut Record) -> Option<Result<(), BadReason>> {
+pub(super) fn parse(line: &str, record: &mut LogRecord) -> Option<Result<(), BadReason>> {
     let (time, rest) = line.strip_prefix('[')?.split_once(']')?;
     record.time_ms = time::iso_8601(time)?;
     Some(parse_fields(Words(rest), record))
 }
 
-fn parse_fields(mut words: Words<'_>, record: &mut Record) -> Result<(), BadReason> {
+fn parse_fields(mut words: Words<'_>, record: &mut LogRecord) -> Result<(), BadReason> {
     // Envoy's own messages also start with a time, and continue with `[thread][level]`.
     if words.0.starts_with('[') {
         return Err(BadReason::OtherMessage);

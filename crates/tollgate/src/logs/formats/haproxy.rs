@@ -7,7 +7,7 @@
 //!
 //! The time is the server's local time and has no offset, so it is taken as UTC.
 
-use super::record::Record;
+use super::record::LogRecord;
 use super::time;
 use super::words::{Words, duration, number, status};
 use crate::logs::address::without_port;
@@ -18,7 +18,7 @@ pub(super) fn parse(
     head: &str,
     time: &str,
     tail: &str,
-    record: &mut Record,
+    record: &mut LogRecord,
 ) -> Result<(), BadReason> {
     // Without milliseconds, this is a line in the common format that lacks its offset.
     let time_ms = time::common_log(time).filter(|_| time.contains('.'));

@@ -1,28 +1,28 @@
 //! Logs with one JSON object per line: those of Caddy, Traefik and Istio, and those of nginx if
 //! their keys are named after its variables. `--field` names other keys.
 
-use super::record::{Record, logged};
+use super::record::{LogRecord, logged};
 use super::time;
 use super::words::{duration, number, status};
-use crate::logs::field::{Field, FieldKey};
+use crate::logs::field::{FieldKey, LogField};
 use crate::logs::parser::BadReason;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::time::Duration;
 
 /// The fields for a duration, each with the number of its units in a second.
-const DURATIONS: [(Field, f64); 4] = [
-    (Field::Duration, 1.0),
-    (Field::DurationMs, 1e3),
-    (Field::DurationUs, 1e6),
-    (Field::DurationNs, 1e9),
+const DURATIONS: [(LogField, f64); 4] = [
+    (LogField::Duration, 1.0),
+    (LogField::DurationMs, 1e3),
+    (LogField::DurationUs, 1e6),
+    (LogField::DurationNs, 1e9),
 ];
 
 /// The keys that are tried for a field, in order.
-fn usual_keys(field: Field) -> &'static [&'static str] {
+fn usual_keys(field: LogField) -> &'static [&'static str] {
     match field {
         // Traefik's `time` is when it wrote the line, so its `StartUTC` comes first.
-        Field::Time => &[
+        LogField::Time => &[
             "StartUTC",
             "StartLocal",
             "ts",
@@ -34,7 +34,7 @@ fn usual_keys(field: Field) -> &'static [&'static str] {
             "timestamp",
             "@timestamp",
         ],
-        Field::Client => &[
+        LogField::Client => &[
             "request.client_ip",
             "request.remote_ip",
             "request.remote_addr",
@@ -45,85 +45,91 @@ fn usual_keys(field: Field) -> &'static [&'static str] {
             "client_ip",
             "remote_ip",
         ],
-        Field::User => &["user_id", "ClientUsername", "remote_user", "user"],
-        Field::ForwardedFor => &[
+        LogField::User => &["user_id", "ClientUsername", "remote_user", "user"],
+        LogField::ForwardedFor => &[
             "request.headers.X-Forwarded-For",
             "request_X-Forwarded-For",
             "http_x_forwarded_for",
             "x_forwarded_for",
             "x-forwarded-for",
         ],
-        Field::Request => &["request"],
-        Field::Method => &[
+        LogField::Request => &["request"],
+        LogField::Method => &[
             "request.method",
             "RequestMethod",
             "request_method",
             "method",
         ],
-        Field::Path => &["request.uri", "RequestPath", "request_uri", "uri", "path"],
-        Field::Status => &["status", "DownstreamStatus", "response_code"],
-        Field::ResponseBytes => &[
+        LogField::Path => &["request.uri", "RequestPath", "request_uri", "uri", "path"],
+        LogField::Status => &["status", "DownstreamStatus", "response_code"],
+        LogField::ResponseBytes => &[
             "size",
             "DownstreamContentSize",
             "body_bytes_sent",
             "bytes_sent",
         ],
-        Field::RequestBytes => &[
+        LogField::RequestBytes => &[
             "bytes_read",
             "RequestContentSize",
             "request_length",
             "bytes_received",
         ],
-        Field::Duration => &["request_time"],
-        Field::DurationMs => &["duration_ms"],
-        Field::DurationUs => &["duration_us"],
-        Field::DurationNs => &["Duration"],
+        LogField::Duration => &["request_time"],
+        LogField::DurationMs => &["duration_ms"],
+        LogField::DurationUs => &["duration_us"],
+        LogField::DurationNs => &["Duration"],
     }
 }
 
-pub(super) fn parse(line: &str, keys: &[FieldKey], record: &mut Record) -> Result<(), BadReason> {
+pub(super) fn parse(
+    line: &str,
+    keys: &[FieldKey],
+    record: &mut LogRecord,
+) -> Result<(), BadReason> {
     let object = serde_json::from_str(line).map_err(|_| BadReason::Json)?;
-    let line = Line { object, keys };
+    let line = JsonLine { object, keys };
     if line.is_other_message() {
         return Err(BadReason::OtherMessage);
     }
-    let time_ms = line.get(Field::Time).and_then(|text| {
+    let time_ms = line.get(LogField::Time).and_then(|text| {
         let text = text.trim_matches(['[', ']']);
         time::iso_8601(text)
             .or_else(|| time::common_log(text))
             .or_else(|| time::unix(text))
     });
-    record.time_ms = time_ms.ok_or(BadReason::JsonField(Field::Time))?;
+    record.time_ms = time_ms.ok_or(BadReason::JsonField(LogField::Time))?;
     line.read_request(record)?;
-    let forwarded_for = line.get(Field::ForwardedFor).unwrap_or_default();
+    let forwarded_for = line.get(LogField::ForwardedFor).unwrap_or_default();
     record.set_forwarded_for(&forwarded_for);
-    record.set_client(&line.get(Field::Client).unwrap_or(forwarded_for))?;
-    record.set_user(&line.get(Field::User).unwrap_or_default());
-    if let Some(text) = line.get(Field::Status) {
-        record.status = status(&text).ok_or(BadReason::JsonField(Field::Status))?;
+    record.set_client(&line.get(LogField::Client).unwrap_or(forwarded_for))?;
+    record.set_user(&line.get(LogField::User).unwrap_or_default());
+    if let Some(text) = line.get(LogField::Status) {
+        record.status = status(&text).ok_or(BadReason::JsonField(LogField::Status))?;
     }
     record.response_bytes = line
-        .get(Field::ResponseBytes)
+        .get(LogField::ResponseBytes)
         .and_then(|text| number(&text));
-    record.request_bytes = line.get(Field::RequestBytes).and_then(|text| number(&text));
+    record.request_bytes = line
+        .get(LogField::RequestBytes)
+        .and_then(|text| number(&text));
     record.duration = line.duration();
     Ok(())
 }
 
 /// A line's object, with the keys that the user named.
-struct Line<'k> {
+struct JsonLine<'k> {
     object: Map<String, Value>,
     keys: &'k [FieldKey],
 }
 
-impl Line<'_> {
-    fn named_key(&self, field: Field) -> Option<&str> {
+impl JsonLine<'_> {
+    fn named_key(&self, field: LogField) -> Option<&str> {
         let named = self.keys.iter().rfind(|named| named.field == field)?;
         Some(&named.key)
     }
 
     /// The value of a field as text, unless it is missing or empty.
-    fn get(&self, field: Field) -> Option<Cow<'_, str>> {
+    fn get(&self, field: LogField) -> Option<Cow<'_, str>> {
         match self.named_key(field) {
             Some(key) => self.at(key),
             None => usual_keys(field).iter().find_map(|key| self.at(key)),
@@ -143,29 +149,30 @@ impl Line<'_> {
         logger.is_some_and(|logger| !logger.starts_with("http.log.access"))
     }
 
-    fn read_request(&self, record: &mut Record) -> Result<(), BadReason> {
+    fn read_request(&self, record: &mut LogRecord) -> Result<(), BadReason> {
         let is_named = |field| self.named_key(field).is_some();
-        let parts_are_named = is_named(Field::Method) || is_named(Field::Path);
+        let parts_are_named = is_named(LogField::Method) || is_named(LogField::Path);
         // Some logs have only the path under the key `request`.
-        let request = self.get(Field::Request);
+        let request = self.get(LogField::Request);
         let (whole, only_path) = match request {
             Some(request) if request.starts_with('/') => (None, Some(request)),
             request => (request.filter(|_| !parts_are_named), None),
         };
-        let path = self.get(Field::Path).or(only_path);
-        match (whole, self.get(Field::Method), path) {
+        let path = self.get(LogField::Path).or(only_path);
+        match (whole, self.get(LogField::Method), path) {
             (Some(request), ..) => record.set_request_line(&request),
             (None, Some(method), Some(path)) => record.set_request(&method, &path),
             (None, None, None) if self.object.get("request").is_some_and(is_blank) => {
                 Err(BadReason::NoRequest)
             }
-            (None, None, _) => Err(BadReason::JsonField(Field::Method)),
-            (None, Some(_), None) => Err(BadReason::JsonField(Field::Path)),
+            (None, None, _) => Err(BadReason::JsonField(LogField::Method)),
+            (None, Some(_), None) => Err(BadReason::JsonField(LogField::Path)),
         }
     }
 
     fn duration(&self) -> Option<Duration> {
-        let read = |(field, per_second): &(Field, f64)| duration(&self.get(*field)?, *per_second);
+        let read =
+            |(field, per_second): &(LogField, f64)| duration(&self.get(*field)?, *per_second);
         if let Some(named) = DURATIONS
             .iter()
             .find(|(field, _)| self.named_key(*field).is_some())

@@ -15,7 +15,7 @@ mod words;
 
 use super::field::FieldKey;
 use super::parser::BadReason;
-pub(super) use record::Record;
+pub(super) use record::LogRecord;
 
 /// What is known about a log besides its current line.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl Formats {
     }
 
     /// Parses a line into `record`.
-    pub(super) fn parse(&self, line: &str, record: &mut Record) -> Result<(), BadReason> {
+    pub(super) fn parse(&self, line: &str, record: &mut LogRecord) -> Result<(), BadReason> {
         let line = line.trim_end();
         record.clear();
         if line.is_empty() {

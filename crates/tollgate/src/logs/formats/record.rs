@@ -1,12 +1,12 @@
-//! [`Record`]: the request that a format's parser fills in. It normalises what the formats share.
+//! [`LogRecord`]: the request that a format's parser fills in. It normalises what the formats share.
 
 use crate::logs::address::{host, original_client};
-use crate::logs::parser::{BadReason, Entry, LogLine, NO_CLIENT};
+use crate::logs::parser::{BadReason, LogEntry, LogLine, NO_CLIENT};
 use std::time::Duration;
 
 /// One request. Its strings are reused from line to line, and an empty one means "not logged".
 #[derive(Debug, Default)]
-pub(in crate::logs) struct Record {
+pub(in crate::logs) struct LogRecord {
     pub(super) time_ms: u64,
     pub(super) status: u16,
     pub(super) response_bytes: Option<u64>,
@@ -19,7 +19,7 @@ pub(in crate::logs) struct Record {
     path: String,
 }
 
-impl Record {
+impl LogRecord {
     /// Forgets the optional fields of the previous line.
     pub(super) fn clear(&mut self) {
         self.status = 0;
@@ -31,8 +31,8 @@ impl Record {
         self.forwarded_for.clear();
     }
 
-    pub(in crate::logs) fn entry(&self) -> Entry<'_> {
-        Entry {
+    pub(in crate::logs) fn entry(&self) -> LogEntry<'_> {
+        LogEntry {
             line: LogLine {
                 time_ms: self.time_ms,
                 client: logged(&self.client).unwrap_or(NO_CLIENT),

@@ -1,10 +1,10 @@
 //! The W3C extended log format of IIS and CloudFront. A `#Fields` directive names the columns, and
 //! times are in UTC. IIS separates values with spaces, and CloudFront with tabs.
 
-use super::record::{Record, logged};
+use super::record::{LogRecord, logged};
 use super::time;
 use super::words::{Words, duration, number, status};
-use crate::logs::field::Field;
+use crate::logs::field::LogField;
 use crate::logs::parser::BadReason;
 
 /// True for the directives other than `#Fields`, which say nothing that is needed here.
@@ -61,7 +61,7 @@ impl Columns {
         }
     }
 
-    pub(super) fn parse(&self, line: &str, record: &mut Record) -> Result<(), BadReason> {
+    pub(super) fn parse(&self, line: &str, record: &mut LogRecord) -> Result<(), BadReason> {
         let values: Vec<&str> = if line.contains('\t') {
             line.split('\t').collect()
         } else {
@@ -73,13 +73,13 @@ impl Columns {
         let value = |column: Option<usize>| values.get(column?).copied();
         let required = |column, field| value(column).ok_or(BadReason::MissingColumn(field));
         let (date, time) = (
-            required(self.date, Field::Time)?,
-            required(self.time, Field::Time)?,
+            required(self.date, LogField::Time)?,
+            required(self.time, LogField::Time)?,
         );
         record.time_ms = time::date_and_time(date, time).ok_or(BadReason::Timestamp)?;
         record.set_request(
-            required(self.method, Field::Method)?,
-            required(self.path, Field::Path)?,
+            required(self.method, LogField::Method)?,
+            required(self.path, LogField::Path)?,
         )?;
         record.set_client(value(self.client).unwrap_or_default())?;
         record.set_user(value(self.user).unwrap_or_default());

@@ -6,7 +6,7 @@ use crate::base::ids::Units;
 use crate::base::tagged::is_default;
 use crate::catalog::file::field::Field;
 use crate::catalog::file::{LimitEntry, PlanEntry};
-use crate::model::account::{NAME_BYTES_MAX, Name, Per, Window};
+use crate::model::account::{NAME_BYTES_MAX, Name, Per};
 use crate::model::catalog::{
     Allowance, Limit, OnUnavailable, Overage, PERMITS_MAX, Pace, QUOTA_MAX, Quota,
 };
@@ -15,6 +15,7 @@ use crate::model::rate::{HIGH_BURST_MAX, Rate};
 use crate::model::terms::{
     AfterCrash, Feature, LimitTerms, PLAN_LIMITS_MAX, PlanTerms, REQUESTS, Seats, UNCAPPED,
 };
+use crate::model::window::Window;
 use crate::protocol::admin::Item;
 use crate::protocol::item::PlanView;
 use std::collections::BTreeMap;

@@ -4,14 +4,14 @@
 
 use super::records::{AccessKey, AccessRecord, ApiUse};
 use crate::base::tagged::Tagged;
-use crate::ledger::Ledger;
+use crate::ledger::admin::AdminLayer;
 use crate::model::account::Name;
 use crate::protocol::access::AdminRole;
 
 /// The most certificates and tokens whose use is kept. The one that was unused longest makes room.
 pub const API_USES_MAX: usize = 20_000;
 
-impl Ledger {
+impl AdminLayer {
     /// When a principal has used the admin API in a role.
     #[must_use]
     pub fn api_use(&self, principal: &Name, role: AdminRole) -> Option<ApiUse> {
@@ -31,7 +31,7 @@ impl Ledger {
     }
 }
 
-pub(super) fn note(ledger: &mut Ledger, principal: &Name, role: AdminRole) {
+pub(super) fn note(ledger: &mut AdminLayer, principal: &Name, role: AdminRole) {
     let (known, last) = (ledger.api_use(principal, role), ledger.time());
     if known.is_none()
         && ledger.api_uses().count() >= API_USES_MAX

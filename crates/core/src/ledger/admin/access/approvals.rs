@@ -9,9 +9,8 @@ use super::tokens::TOKENS_MAX;
 use super::{done, effects, policy, preview};
 use crate::base::hex;
 use crate::catalog::idempotency::Holder;
-use crate::ledger::Ledger;
-use crate::ledger::admin::audit::Statement;
-use crate::ledger::admin::execute;
+use crate::ledger::admin::{AdminLayer, execute};
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::protocol::access::{AccessReply, AdminRole, ResourceKinds};
 use crate::protocol::admin::{AdminCommand, AdminReply, Change, items_hash};
 use crate::protocol::audit::Action;
@@ -20,7 +19,7 @@ use crate::protocol::version::CLUSTER_VERSION_4;
 use serde_json::{Value, json};
 
 /// Stores a change as a request if it needs approval. Returns `None` if it may be executed now.
-pub(super) fn hold(ledger: &mut Ledger, command: &AdminCommand) -> Option<AdminReply> {
+pub(super) fn hold(ledger: &mut AdminLayer, command: &AdminCommand) -> Option<AdminReply> {
     let protected = policy::protected(ledger);
     if protected.is_empty() {
         return None;
@@ -47,7 +46,7 @@ pub(super) fn hold(ledger: &mut Ledger, command: &AdminCommand) -> Option<AdminR
 }
 
 fn request(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     protected: &ResourceKinds,
 ) -> Option<AdminReply> {
@@ -100,7 +99,7 @@ fn request(
 
 /// True for a credit or an adjustment under a new idempotency key. Two of these add up, so an equal
 /// request that is already pending is not the same one.
-fn is_new_amount(ledger: &Ledger, command: &AdminCommand) -> bool {
+fn is_new_amount(ledger: &AdminLayer, command: &AdminCommand) -> bool {
     let adds_up = match &command.change {
         Change::AddCredit(_) => true,
         Change::Billing(change) => matches!(change.0, BillingChange::Correct { .. }),
@@ -118,7 +117,7 @@ fn pending(request: &ChangeRequest) -> AdminReply {
     })
 }
 
-fn find_pending(ledger: &Ledger, id: u64) -> Result<ChangeRequest, AdminReply> {
+fn find_pending(ledger: &AdminLayer, id: u64) -> Result<ChangeRequest, AdminReply> {
     match ledger.change_request(id) {
         None => Err(AdminReply::NotFound(format!("change request {id}").into())),
         Some(request) if request.is_pending(ledger.time()) => Ok(request.clone()),
@@ -140,7 +139,7 @@ fn wrong_role(request: &ChangeRequest, role: AdminRole) -> AdminReply {
 }
 
 pub(super) fn approve(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     id: u64,
     role: AdminRole,
@@ -171,7 +170,7 @@ pub(super) fn approve(
 }
 
 /// Applies a request's change in its author's name, or says why that is no longer right.
-fn carry_out(ledger: &mut Ledger, request: &ChangeRequest) -> Result<(), String> {
+fn carry_out(ledger: &mut AdminLayer, request: &ChangeRequest) -> Result<(), String> {
     let command = AdminCommand {
         principal: request.author.clone(),
         idempotency_key: None,
@@ -225,7 +224,7 @@ fn refusal(reply: &AdminReply) -> String {
 }
 
 pub(super) fn reject(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     id: u64,
     role: AdminRole,
@@ -243,7 +242,7 @@ pub(super) fn reject(
 
 /// Ends a request. `entries` names the audit entries that its change has made.
 fn decide(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     mut request: ChangeRequest,
     outcome: Outcome,
@@ -279,19 +278,20 @@ fn view(request: &ChangeRequest) -> Value {
 }
 
 fn record(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     action: Action,
     id: u64,
     (before, after): (Option<Value>, Value),
 ) {
-    ledger.state(Statement {
+    let revision = ledger.catalog.revision();
+    ledger.append_audit_entry(NewAuditEntry {
         principal: &command.principal,
         reason: &command.reason,
         action,
         resource: format!("change/{id}"),
         before,
         after: Some(after),
-        revision: ledger.catalog.revision(),
+        revision,
     });
 }

@@ -9,7 +9,7 @@
 
 use super::kinds;
 use super::records::Difference;
-use crate::ledger::Ledger;
+use crate::ledger::admin::AdminLayer;
 use crate::model::calendar::StatedCalendar;
 use crate::protocol::access::{ResourceKind as Kind, ResourceKinds};
 use crate::protocol::admin::{Change, Item};
@@ -28,7 +28,7 @@ const CATALOG_KINDS: [Kind; 7] = [
 ];
 
 /// The kinds that a change could affect. If none is protected, its diff need not be computed.
-pub(super) fn possible(ledger: &Ledger, change: &Change) -> ResourceKinds {
+pub(super) fn possible(ledger: &AdminLayer, change: &Change) -> ResourceKinds {
     match change {
         Change::Apply { .. } if ledger.cluster_version() >= CLUSTER_VERSION_4 => {
             CATALOG_KINDS.into()
@@ -38,7 +38,7 @@ pub(super) fn possible(ledger: &Ledger, change: &Change) -> ResourceKinds {
 }
 
 /// The kinds that a change with this diff affects.
-pub(super) fn actual(ledger: &Ledger, change: &Change, diff: &[Difference]) -> ResourceKinds {
+pub(super) fn actual(ledger: &AdminLayer, change: &Change, diff: &[Difference]) -> ResourceKinds {
     let mut affected = possible(ledger, change);
     affected.retain(|kind| diff.iter().any(|it| kinds::may_be(&it.resource, *kind)));
     if let Change::Apply { items } = change {
@@ -47,7 +47,7 @@ pub(super) fn actual(ledger: &Ledger, change: &Change, diff: &[Difference]) -> R
     affected
 }
 
-impl Ledger {
+impl AdminLayer {
     /// The kinds of resource that applying these items would affect without an entry in its diff.
     #[must_use]
     pub fn effects_beyond_diff(&self, items: &[Item]) -> ResourceKinds {

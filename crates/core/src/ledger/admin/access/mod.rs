@@ -24,8 +24,8 @@ pub use requests::{
 };
 pub use tokens::{TOKEN_LIFETIME_MS_MAX, TOKEN_NAME_BYTES_MAX, TOKENS_MAX, TOKENS_PER_PERSON_MAX};
 
-use super::audit::Statement;
-use crate::ledger::Ledger;
+use super::AdminLayer;
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::protocol::access::{AccessChange, AccessReply};
 use crate::protocol::admin::{AdminCommand, AdminReply, Change};
 use crate::protocol::audit::Action;
@@ -35,7 +35,7 @@ use std::convert::identity;
 /// Returns the reply to a command that must not be executed now.
 ///
 /// A ledger below cluster version 3 has no tokens and no policy, so it lets every command pass.
-pub(super) fn intercept(ledger: &mut Ledger, command: &AdminCommand) -> Option<AdminReply> {
+pub(super) fn intercept(ledger: &mut AdminLayer, command: &AdminCommand) -> Option<AdminReply> {
     // A backup has already happened, so it is recorded even if its token has ended since.
     if matches!(&command.change, Change::Access(it) if matches!(it.0, AccessChange::NoteBackup { .. }))
     {
@@ -50,7 +50,7 @@ pub(super) fn intercept(ledger: &mut Ledger, command: &AdminCommand) -> Option<A
 }
 
 pub(super) fn apply(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     change: &AccessChange,
 ) -> AdminReply {
@@ -64,14 +64,15 @@ pub(super) fn apply(
             unchanged(ledger)
         }
         AccessChange::NoteBackup { id, node, began } => {
-            ledger.state(Statement {
+            let revision = ledger.catalog.revision();
+            ledger.append_audit_entry(NewAuditEntry {
                 principal: &command.principal,
                 reason: &command.reason,
                 action: Action::Create,
                 resource: format!("backup/{id}"),
                 before: None,
                 after: Some(json!({ "node": node, "began": began })),
-                revision: ledger.catalog.revision(),
+                revision,
             });
             done(ledger, 1)
         }
@@ -87,12 +88,12 @@ pub(super) fn apply(
     }
 }
 
-fn unchanged(ledger: &Ledger) -> AdminReply {
+fn unchanged(ledger: &AdminLayer) -> AdminReply {
     let revision = ledger.catalog.revision();
     AdminReply::Unchanged { revision }
 }
 
-fn done(ledger: &Ledger, changed: usize) -> AdminReply {
+fn done(ledger: &AdminLayer, changed: usize) -> AdminReply {
     AdminReply::Done {
         revision: ledger.catalog.revision(),
         changed: u32::try_from(changed).unwrap_or(u32::MAX),

@@ -3,8 +3,8 @@
 use super::records::{AccessKey, AccessRecord, Policy};
 use super::{done, unchanged};
 use crate::base::tagged::Tagged;
-use crate::ledger::Ledger;
-use crate::ledger::admin::audit::Statement;
+use crate::ledger::admin::AdminLayer;
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::protocol::access::{ResourceKind, ResourceKinds};
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::audit::Action;
@@ -13,7 +13,7 @@ use serde_json::json;
 /// The policy's name in the audit log.
 pub(super) const RESOURCE: &str = "approval_policy";
 
-impl Ledger {
+impl AdminLayer {
     /// The kinds of resource that the approval policy names.
     #[must_use]
     pub fn approval_policy(&self) -> ResourceKinds {
@@ -25,7 +25,7 @@ impl Ledger {
 }
 
 /// The kinds that need approval. A policy protects itself, or one person could turn it off.
-pub(super) fn protected(ledger: &Ledger) -> ResourceKinds {
+pub(super) fn protected(ledger: &AdminLayer) -> ResourceKinds {
     let mut kinds = ledger.approval_policy();
     if !kinds.is_empty() {
         kinds.insert(ResourceKind::Policy);
@@ -34,7 +34,7 @@ pub(super) fn protected(ledger: &Ledger) -> ResourceKinds {
 }
 
 pub(super) fn set(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     kinds: &ResourceKinds,
 ) -> AdminReply {
@@ -42,14 +42,15 @@ pub(super) fn set(
     if before == *kinds {
         return unchanged(ledger);
     }
-    ledger.state(Statement {
+    let revision = ledger.catalog.revision();
+    ledger.append_audit_entry(NewAuditEntry {
         principal: &command.principal,
         reason: &command.reason,
         action: Action::Update,
         resource: RESOURCE.to_owned(),
         before: Some(json!({ "kinds": before })),
         after: Some(json!({ "kinds": kinds })),
-        revision: ledger.catalog.revision(),
+        revision,
     });
     let kinds = kinds.clone();
     let record = AccessRecord::Policy(Tagged(Policy { kinds }));

@@ -8,8 +8,8 @@ use super::records::Difference;
 use super::{tokens, unchanged};
 use crate::base::hex;
 use crate::base::time::LedgerTime;
-use crate::ledger::Ledger;
-use crate::ledger::admin::{audit, beyond_out, billing, execute};
+use crate::ledger::admin::{AdminLayer, beyond_out, billing, execute};
+use crate::ledger::tables::audit;
 use crate::model::account::{Environment, Name};
 use crate::model::calendar::StatedCalendar;
 use crate::protocol::access::AccessChange;
@@ -26,7 +26,7 @@ pub(super) type Preview = Result<Vec<Difference>, AdminReply>;
 
 /// The diff of a change. Records get `time` wherever they would get the present time, so that the
 /// diffs of a request and of its approval can be compared.
-pub(super) fn preview(ledger: &Ledger, command: &AdminCommand, time: LedgerTime) -> Preview {
+pub(super) fn preview(ledger: &AdminLayer, command: &AdminCommand, time: LedgerTime) -> Preview {
     let on_copy = |named: &[Item]| try_on_copy(ledger, command, time, named);
     let of_key = |id: &Name, license: &Name| on_copy(&naming(ledger, license, Some(id)));
     let of_known_key = |id: &Name| match ledger.catalog.key(id.as_str()) {
@@ -91,7 +91,7 @@ pub(super) fn preview(ledger: &Ledger, command: &AdminCommand, time: LedgerTime)
 }
 
 fn try_on_copy(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     command: &AdminCommand,
     time: LedgerTime,
     named: &[Item],
@@ -103,7 +103,7 @@ fn try_on_copy(
     run_on(copy, command, time)
 }
 
-fn run_on(mut copy: Ledger, command: &AdminCommand, time: LedgerTime) -> Preview {
+fn run_on(mut copy: AdminLayer, command: &AdminCommand, time: LedgerTime) -> Preview {
     copy.keeps_long_audit_values = true;
     copy.meta.time = time;
     let reply = execute(&mut copy, command);
@@ -124,7 +124,7 @@ fn run_on(mut copy: Ledger, command: &AdminCommand, time: LedgerTime) -> Preview
 }
 
 /// Items that name a license with its customer and plan, and a key, so that those are copied.
-fn naming(ledger: &Ledger, license: &Name, key: Option<&Name>) -> Vec<Item> {
+fn naming(ledger: &AdminLayer, license: &Name, key: Option<&Name>) -> Vec<Item> {
     let known = ledger.catalog.license(license.as_str());
     let of_license = known.map(|known| Item::License {
         id: license.clone(),
@@ -157,7 +157,7 @@ fn entry(resource: String, before: Option<Value>, after: Option<Value>) -> Diffe
     }
 }
 
-fn import(ledger: &Ledger, keys: &[ImportedKey]) -> Preview {
+fn import(ledger: &AdminLayer, keys: &[ImportedKey]) -> Preview {
     let plan = (ledger.catalog.plan_import(keys)).map_err(AdminReply::Invalid)?;
     if plan.new.is_empty() {
         return Err(unchanged(ledger));
@@ -172,7 +172,7 @@ fn import(ledger: &Ledger, keys: &[ImportedKey]) -> Preview {
 
 /// Runs the change on a copy of the destination and its rejections.
 fn destination(
-    ledger: &Ledger,
+    ledger: &AdminLayer,
     command: &AdminCommand,
     change: &DestinationChange,
     time: LedgerTime,
@@ -196,7 +196,7 @@ fn destination(
     Ok(diff)
 }
 
-fn assign_seat(ledger: &Ledger, id: &SeatId) -> Preview {
+fn assign_seat(ledger: &AdminLayer, id: &SeatId) -> Preview {
     let license = &id.license;
     if ledger.catalog.license(license.as_str()).is_none() {
         return Err(AdminReply::NotFound(format!("license {license}").into()));
@@ -208,7 +208,7 @@ fn assign_seat(ledger: &Ledger, id: &SeatId) -> Preview {
     Ok(vec![entry(format!("seat/{id}"), None, Some(after))])
 }
 
-fn access(ledger: &Ledger, command: &AdminCommand, change: &AccessChange) -> Preview {
+fn access(ledger: &AdminLayer, command: &AdminCommand, change: &AccessChange) -> Preview {
     match change {
         AccessChange::CreateToken(new) => {
             let token = tokens::plan(ledger, &command.principal, new)?;

@@ -9,8 +9,8 @@ use super::records::{AccessKey, AccessRecord, ChangeRequest, Difference};
 use crate::base::hex;
 use crate::base::tagged::Tagged;
 use crate::catalog::idempotency::Holder;
-use crate::ledger::Ledger;
-use crate::ledger::admin::audit;
+use crate::ledger::admin::AdminLayer;
+use crate::ledger::tables::audit;
 use crate::model::problem::Problem;
 use crate::protocol::admin::{Change, Item, PART_BYTES_MAX, parts};
 use serde_json::json;
@@ -44,7 +44,7 @@ fn diff_of(id: u64) -> RangeInclusive<AccessKey> {
     AccessKey::Difference(id, 0)..=AccessKey::Difference(id, u32::MAX)
 }
 
-impl Ledger {
+impl AdminLayer {
     /// The change request with this id.
     #[must_use]
     pub fn change_request(&self, id: u64) -> Option<&ChangeRequest> {
@@ -89,7 +89,7 @@ pub(super) fn size_bytes(change: &Change, diff: &[Difference]) -> u64 {
 
 /// Stores a new request, unless it exceeds a limit.
 pub(super) fn insert(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     request: &ChangeRequest,
     change: &Change,
     diff: Vec<Difference>,
@@ -118,7 +118,7 @@ pub(super) fn insert(
     Ok(())
 }
 
-fn check_limits(ledger: &Ledger, new: &ChangeRequest) -> Result<(), Problem> {
+fn check_limits(ledger: &AdminLayer, new: &ChangeRequest) -> Result<(), Problem> {
     if new.records > REQUEST_RECORDS_MAX || new.bytes > REQUEST_BYTES_MAX {
         return Err(Problem::new(
             "change",
@@ -149,7 +149,7 @@ fn check_limits(ledger: &Ledger, new: &ChangeRequest) -> Result<(), Problem> {
     Ok(())
 }
 
-fn make_room(ledger: &mut Ledger, needed: u64) {
+fn make_room(ledger: &mut AdminLayer, needed: u64) {
     let all = || ledger.change_requests();
     let mut count = all().count();
     let mut bytes = all().map(|it| it.bytes).fold(needed, u64::saturating_add);
@@ -181,20 +181,20 @@ fn bounded(value: Arc<str>) -> Arc<str> {
     }))
 }
 
-fn remove_all(ledger: &mut Ledger, keys: RangeInclusive<AccessKey>) -> Vec<AccessRecord> {
+fn remove_all(ledger: &mut AdminLayer, keys: RangeInclusive<AccessKey>) -> Vec<AccessRecord> {
     let keys: Vec<_> = ledger.access.range(keys).map(|it| it.0.clone()).collect();
     let removed = keys.iter().filter_map(|key| ledger.access.remove(key));
     removed.collect()
 }
 
-pub(super) fn put(ledger: &mut Ledger, request: ChangeRequest) {
+pub(super) fn put(ledger: &mut AdminLayer, request: ChangeRequest) {
     let key = AccessKey::Request(request.id);
     let record = AccessRecord::Request(Box::new(Tagged(request)));
     ledger.access.put(key, record);
 }
 
 /// Removes the change that a request holds, and returns it.
-pub(super) fn take_change(ledger: &mut Ledger, id: u64) -> Change {
+pub(super) fn take_change(ledger: &mut AdminLayer, id: u64) -> Change {
     let mut items = Vec::new();
     for part in remove_all(ledger, parts_of(id)) {
         match part {

@@ -6,8 +6,8 @@
 use super::records::{AccessKey, AccessRecord, Token};
 use super::{done, unchanged};
 use crate::base::tagged::Tagged;
-use crate::ledger::Ledger;
-use crate::ledger::admin::audit::Statement;
+use crate::ledger::admin::AdminLayer;
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::account::Name;
 use crate::model::problem::Problem;
 use crate::protocol::access::{AccessReply, AdminRole, NewToken};
@@ -28,7 +28,7 @@ pub const TOKENS_MAX: usize = 10_000;
 
 const PRINCIPAL_PREFIX: &str = "token:";
 
-impl Ledger {
+impl AdminLayer {
     /// The admin token with this id.
     #[must_use]
     pub fn token(&self, id: &Name) -> Option<&Token> {
@@ -77,7 +77,11 @@ fn invalid(field: &str, found: impl std::fmt::Display, expected: String, help: &
 }
 
 /// Validates a new token, and returns the record that creating it would store.
-pub(super) fn plan(ledger: &Ledger, creator: &Name, new: &NewToken) -> Result<Token, AdminReply> {
+pub(super) fn plan(
+    ledger: &AdminLayer,
+    creator: &Name,
+    new: &NewToken,
+) -> Result<Token, AdminReply> {
     if new.caller_role != AdminRole::Admin && new.caller_role != new.role {
         let own = new.caller_role.as_str();
         let why = format!("the role {own} may only create tokens of the role {own}");
@@ -128,7 +132,11 @@ pub(super) fn plan(ledger: &Ledger, creator: &Name, new: &NewToken) -> Result<To
     })
 }
 
-pub(super) fn create(ledger: &mut Ledger, command: &AdminCommand, new: &NewToken) -> AdminReply {
+pub(super) fn create(
+    ledger: &mut AdminLayer,
+    command: &AdminCommand,
+    new: &NewToken,
+) -> AdminReply {
     let token = match plan(ledger, &command.principal, new) {
         Ok(token) => token,
         Err(refusal) => return refusal,
@@ -139,7 +147,7 @@ pub(super) fn create(ledger: &mut Ledger, command: &AdminCommand, new: &NewToken
     AccessReply::TokenCreated(new.id.clone()).into()
 }
 
-fn make_room(ledger: &mut Ledger) {
+fn make_room(ledger: &mut AdminLayer) {
     if ledger.tokens_after(None).count() < TOKENS_MAX {
         return;
     }
@@ -154,7 +162,7 @@ fn make_room(ledger: &mut Ledger) {
 }
 
 pub(super) fn revoke(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     id: &Name,
     caller_role: AdminRole,
@@ -192,20 +200,21 @@ pub(super) fn revoke(
 }
 
 fn record(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     action: Action,
     before: Option<Value>,
     token: &Token,
 ) {
-    ledger.state(Statement {
+    let revision = ledger.catalog.revision();
+    ledger.append_audit_entry(NewAuditEntry {
         principal: &command.principal,
         reason: &command.reason,
         action,
         resource: format!("token/{}", token.id),
         before,
         after: Some(view(token)),
-        revision: ledger.catalog.revision(),
+        revision,
     });
 }
 

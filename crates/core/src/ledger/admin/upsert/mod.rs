@@ -8,10 +8,10 @@ mod write;
 
 pub(super) use validate::validate_new_key;
 
-use super::audit::Statement;
+use super::AdminLayer;
 use crate::base::ids::Revision;
 use crate::base::tagged::is_default;
-use crate::ledger::Ledger;
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::account::Name;
 use crate::model::catalog::{Key, License, Secret};
 use crate::model::key_details::{KeyDetails, KeyKind};
@@ -33,7 +33,7 @@ pub(super) const LICENSES_MAX: usize = 4_000_000;
 /// Keys a cluster holds.
 pub(super) const KEYS_MAX: usize = 8_000_000;
 
-pub(super) fn apply(ledger: &mut Ledger, command: &AdminCommand, items: &[Item]) -> AdminReply {
+pub(super) fn apply(ledger: &mut AdminLayer, command: &AdminCommand, items: &[Item]) -> AdminReply {
     let catalog = &ledger.catalog;
     let items = &*match Guard::of(items) {
         None => Cow::Borrowed(items),
@@ -60,7 +60,7 @@ pub(super) fn apply(ledger: &mut Ledger, command: &AdminCommand, items: &[Item])
 
 /// Writes one key that the caller judged; answers the new revision.
 pub(super) fn write_key(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     action: Action,
     (key, details): (Key, KeyDetails),
@@ -78,7 +78,7 @@ pub(super) fn write_key(
 
 /// Writes one key and its audit entry. The caller moves the catalog to `revision`.
 pub(super) fn record_key(
-    ledger: &mut Ledger,
+    ledger: &mut AdminLayer,
     command: &AdminCommand,
     action: Action,
     (key, details): (Key, KeyDetails),
@@ -90,7 +90,7 @@ pub(super) fn record_key(
         .key(id)
         .map(|key| key_view(key, terms, catalog.key_details(id)));
     let after = Some(key_view(&key, terms, &details));
-    ledger.state(Statement {
+    ledger.append_audit_entry(NewAuditEntry {
         principal: &command.principal,
         reason: &command.reason,
         action,
@@ -104,7 +104,7 @@ pub(super) fn record_key(
 }
 
 /// The revision of the change that is being applied.
-pub(super) fn next_revision(ledger: &Ledger) -> Revision {
+pub(super) fn next_revision(ledger: &AdminLayer) -> Revision {
     ledger.catalog.next_revision(ledger.index())
 }
 

@@ -6,8 +6,8 @@ use super::{key_view, next_revision, switches, with_field};
 use crate::base::ids::Revision;
 use crate::base::time::LedgerTime;
 use crate::catalog::LicenseRecord;
-use crate::ledger::Ledger;
-use crate::ledger::admin::audit::Statement;
+use crate::ledger::admin::AdminLayer;
+use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::account::Name;
 use crate::model::calendar::{Changed, StatedCalendar};
 use crate::model::catalog::{
@@ -24,9 +24,9 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(super) fn write(ledger: &mut Ledger, command: &AdminCommand, items: &[Item]) -> AdminReply {
+pub(super) fn write(ledger: &mut AdminLayer, command: &AdminCommand, items: &[Item]) -> AdminReply {
     let revision = next_revision(ledger);
-    let mut writer = Writer {
+    let mut writer = CatalogWriter {
         ledger,
         command,
         revision,
@@ -61,8 +61,8 @@ fn order(item: &ItemView<'_>) -> u8 {
     }
 }
 
-struct Writer<'a> {
-    ledger: &'a mut Ledger,
+struct CatalogWriter<'a> {
+    ledger: &'a mut AdminLayer,
     command: &'a AdminCommand,
     revision: Revision,
     changed: u32,
@@ -84,7 +84,7 @@ struct Writer<'a> {
     labels: BTreeMap<&'a LabelOwner, &'a LabelChange>,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> CatalogWriter<'a> {
     fn write(&mut self, item: ItemView<'a>) {
         match item {
             ItemView::Meter(meter) => self.meter(meter),
@@ -186,7 +186,7 @@ impl<'a> Writer<'a> {
         // Every caller's terms list the meters.
         self.affects_all |= before.is_none();
         let before = before.map(|before| json!(before));
-        self.state(before, Some(json!(meter)), format!("meter/{}", meter.id));
+        self.append_audit_entry(before, Some(json!(meter)), format!("meter/{}", meter.id));
         self.ledger.catalog.put_meter(meter.clone());
     }
 
@@ -198,14 +198,14 @@ impl<'a> Writer<'a> {
             .cloned()
             .collect();
         for route in removed {
-            self.state(Some(json!(route)), None, format!("route/{}", route.id));
+            self.append_audit_entry(Some(json!(route)), None, format!("route/{}", route.id));
             self.ledger.catalog.remove_route(&route.id);
         }
         for (id, route) in routes {
             let before = self.ledger.catalog.route(id.as_str()).map(Arc::as_ref);
             if before != Some(*route) {
                 let before = before.map(|before| json!(before));
-                self.state(before, Some(json!(route)), format!("route/{id}"));
+                self.append_audit_entry(before, Some(json!(route)), format!("route/{id}"));
                 self.ledger.catalog.put_route(Arc::new(Route::clone(route)));
             }
         }
@@ -230,7 +230,7 @@ impl<'a> Writer<'a> {
             version,
             limits: limits.to_vec(),
         };
-        self.state(
+        self.append_audit_entry(
             before,
             Some(plan_view(&plan, terms)),
             format!("plan/{id}@{version}"),
@@ -258,7 +258,7 @@ impl<'a> Writer<'a> {
             self.new_customers.push(customer.id.clone());
         }
         let resource = format!("customer/{}", customer.id);
-        self.state(before, Some(labeled(json!(customer), &labels)), resource);
+        self.append_audit_entry(before, Some(labeled(json!(customer), &labels)), resource);
         self.ledger.catalog.put_labels(owner, labels);
         self.customers.insert(customer.id.clone());
         self.ledger.catalog.put_customer(customer);
@@ -310,7 +310,7 @@ impl<'a> Writer<'a> {
             let index = self.ledger.index();
             self.ledger.created.licenses.note(&license.id, index);
         }
-        self.state(
+        self.append_audit_entry(
             before,
             Some(license_view(&license, &record)),
             format!("license/{}", license.id),
@@ -346,15 +346,12 @@ impl<'a> Writer<'a> {
         };
         let details = catalog.key_details(stated.id.as_str());
         let before = old.map(|old| labeled(key_view(old, old_terms, details), &old_labels));
+        let after = labeled(key_view(&key, &terms, details), &labels);
         if before.is_none() {
             let index = self.ledger.index();
             self.ledger.created.keys.note(&key.id, index);
         }
-        self.state(
-            before,
-            Some(labeled(key_view(&key, &terms, details), &labels)),
-            format!("key/{}", key.id),
-        );
+        self.append_audit_entry(before, Some(after), format!("key/{}", key.id));
         self.ledger.catalog.put_key_terms(&key.id, terms);
         self.ledger.catalog.put_labels(owner, labels);
         if let Some(license) = self.ledger.catalog.license(key.license.as_str()) {
@@ -363,9 +360,14 @@ impl<'a> Writer<'a> {
         self.ledger.catalog.put_key(key);
     }
 
-    fn state(&mut self, before: Option<Value>, after: Option<Value>, resource: String) {
+    fn append_audit_entry(
+        &mut self,
+        before: Option<Value>,
+        after: Option<Value>,
+        resource: String,
+    ) {
         self.changed = self.changed.saturating_add(1);
-        self.ledger.state(Statement {
+        self.ledger.append_audit_entry(NewAuditEntry {
             principal: &self.command.principal,
             reason: &self.command.reason,
             action: match (&before, &after) {

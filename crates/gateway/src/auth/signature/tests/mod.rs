@@ -37,7 +37,7 @@ struct Sample {
     body: BodyAccess,
     trusts_peer: bool,
     purpose: Purpose,
-    policy: Policy,
+    policy: SignaturePolicy,
 }
 
 impl Sample {
@@ -49,7 +49,7 @@ impl Sample {
             body: BodyAccess::Empty,
             trusts_peer: false,
             purpose: Purpose::Admit,
-            policy: Policy::default(),
+            policy: SignaturePolicy::default(),
         }
     }
 
@@ -68,11 +68,11 @@ impl Sample {
         request.header("signature", &format!("sig={value}"))
     }
 
-    fn received(&self) -> Received<'_> {
-        Received {
+    fn received(&self) -> ReceivedRequest<'_> {
+        ReceivedRequest {
             headers: &self.headers,
             target: Ok((self.method, self.uri.path())),
-            transport: Transport::Direct {
+            transport: RequestTransport::Direct {
                 uri: &self.uri,
                 trusts_peer: self.trusts_peer,
                 body: self.body,
@@ -82,19 +82,19 @@ impl Sample {
         }
     }
 
-    fn signature(&self) -> Result<Signature, Refusal> {
+    fn signature(&self) -> Result<Signature, SignatureRefusal> {
         let first = fields::parse(&self.headers)?.into_iter().next();
-        first.ok_or_else(|| Refusal::invalid("There is no signature."))
+        first.ok_or_else(|| SignatureRefusal::invalid("There is no signature."))
     }
 
-    fn base(&self) -> Result<Vec<u8>, Refusal> {
-        let message = Message::read(&self.received(), &self.policy)?;
+    fn base(&self) -> Result<Vec<u8>, SignatureRefusal> {
+        let message = SignedMessage::read(&self.received(), &self.policy)?;
         base::build(&message, &self.signature()?)
     }
 
     /// Returns "ok", "check the body", or the reason and the detail of the refusal.
     fn answer_of(&self, signatures: &Signatures, now: i64) -> String {
-        let key = SigningKey {
+        let key = CatalogSigningKey {
             blocked: None,
             id: "key".to_owned(),
             customer: "acme".to_owned(),
@@ -281,9 +281,9 @@ fn the_origin_comes_from_the_settings_or_a_trusted_proxy() {
     says(&request.answer(), "ok");
 
     let mut request = arriving("/orders?page=2", "api.example");
-    request.policy.origins = Vec::from_iter(Origin::parse("HTTPS://API.example:443/"));
+    request.policy.origins = Vec::from_iter(UrlOrigin::parse("HTTPS://API.example:443/"));
     says(&request.answer(), "ok");
-    request.policy.origins = Vec::from_iter(Origin::parse("https://staging.example"));
+    request.policy.origins = Vec::from_iter(UrlOrigin::parse("https://staging.example"));
     says(&request.answer(), "for the host api.example");
 
     says(&arriving(URL, "other.example").answer(), "one Host header");
@@ -358,7 +358,7 @@ proptest! {
 
     #[test]
     fn no_part_of_a_url_can_hide_in_an_origin(text in r"(https?|ftp)?(://)?[a-c.:/?#@\[\]0-9% ]{0,12}") {
-        if Origin::parse(&text).is_some() {
+        if UrlOrigin::parse(&text).is_some() {
             let (_, authority) = text.trim().split_once("://").unwrap();
             let authority = authority.strip_suffix('/').unwrap_or(authority);
             prop_assert!(!authority.is_empty() && !authority.contains(['/', '?', '#', '@', ' ']));

@@ -10,7 +10,7 @@ pub(super) const COLUMNS_MAX: usize = 1024;
 const SHOWN_WORD_BYTES_MAX: usize = 15;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Column {
+pub(super) enum KeyFileColumn {
     License,
     Key,
     Sha256,
@@ -27,7 +27,7 @@ pub(super) enum Column {
     Unnamed,
 }
 
-impl Column {
+impl KeyFileColumn {
     /// Letter case, spaces and punctuation do not matter, so `API Key` is the same as `api_key`.
     pub(super) fn named(text: &str) -> Self {
         let mut name = text.to_lowercase();
@@ -81,15 +81,15 @@ impl Column {
 }
 
 /// The columns of a file, each with the words by which messages refer to it.
-pub(super) struct Header(Vec<(Column, String)>);
+pub(super) struct KeyFileHeader(Vec<(KeyFileColumn, String)>);
 
-impl Header {
+impl KeyFileHeader {
     pub(super) fn of(names: &[&str]) -> Result<Self, String> {
         let columns = names.iter().enumerate();
-        let columns = columns.map(|(at, name)| (Column::named(name), label(at, name)));
+        let columns = columns.map(|(at, name)| (KeyFileColumn::named(name), label(at, name)));
         let header = Self(columns.collect());
         let has_secret = header.0.iter().any(|(column, _)| column.is_secret());
-        let missing = match (header.position(Column::License), has_secret) {
+        let missing = match (header.position(KeyFileColumn::License), has_secret) {
             (Some(_), true) => return header.without_repeats(),
             (None, true) => "license. Add one with the id of each key's license",
             (Some(_), false) => "key or sha256. Rename the one that has the keys",
@@ -106,7 +106,7 @@ impl Header {
         for at in 0..self.0.len() {
             let column = self.column(at);
             match self.position(column).filter(|first| *first < at) {
-                Some(_) if column == Column::Name => self.0[at].0 = Column::Ignored,
+                Some(_) if column == KeyFileColumn::Name => self.0[at].0 = KeyFileColumn::Ignored,
                 Some(first) if column.is_imported() => {
                     let (first, second) = (&self.0[first].1, &self.0[at].1);
                     return Err(format!(
@@ -119,18 +119,21 @@ impl Header {
         Ok(self)
     }
 
-    pub(super) fn column(&self, at: usize) -> Column {
+    pub(super) fn column(&self, at: usize) -> KeyFileColumn {
         self.0
             .get(at)
-            .map_or(Column::Unnamed, |(column, _)| *column)
+            .map_or(KeyFileColumn::Unnamed, |(column, _)| *column)
     }
 
-    fn position(&self, wanted: Column) -> Option<usize> {
+    fn position(&self, wanted: KeyFileColumn) -> Option<usize> {
         self.0.iter().position(|(column, _)| *column == wanted)
     }
 
     pub(super) fn ignored(&self) -> impl Iterator<Item = &str> {
-        let ignored = self.0.iter().filter(|(it, _)| *it == Column::Ignored);
+        let ignored = self
+            .0
+            .iter()
+            .filter(|(it, _)| *it == KeyFileColumn::Ignored);
         ignored.map(|(_, label)| label.as_str())
     }
 
@@ -141,14 +144,14 @@ impl Header {
         let is_yes =
             || is("true t yes y 1 on ok active enabled valid approved live prod production");
         let problem = match self.column(at) {
-            Column::Ignored => return Ok(()),
-            Column::InUse if is_yes() => return Ok(()),
-            Column::Blocked | Column::Restriction if is_no() => return Ok(()),
-            Column::InUse | Column::Blocked => {
+            KeyFileColumn::Ignored => return Ok(()),
+            KeyFileColumn::InUse if is_yes() => return Ok(()),
+            KeyFileColumn::Blocked | KeyFileColumn::Restriction if is_no() => return Ok(()),
+            KeyFileColumn::InUse | KeyFileColumn::Blocked => {
                 "says that this may not be a live key in use. Remove the row, or remove the column \
                  if all keys should work"
             }
-            Column::Restriction => {
+            KeyFileColumn::Restriction => {
                 "may restrict the key, and cannot be imported. Rename it to scopes or expires if it \
                  is one of those, or else remove it"
             }

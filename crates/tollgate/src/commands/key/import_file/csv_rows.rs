@@ -1,7 +1,7 @@
 //! Reads a key file in CSV: finds its delimiter and its header row, and notices if it was cut short.
 
-use super::columns::{COLUMNS_MAX, Column, Header, no_header};
-use super::{ROW_BYTES_MAX, Reader, row_too_long};
+use super::columns::{COLUMNS_MAX, KeyFileColumn, KeyFileHeader, no_header};
+use super::{KeyFileReader, ROW_BYTES_MAX, row_too_long};
 use csv_core::ReadRecordResult;
 
 /// A tab may also be padding, so it comes after the usual ones.
@@ -10,7 +10,7 @@ const DELIMITERS: [u8; 4] = *b",;\t|";
 /// The most rows above the header, not counting empty ones.
 const TITLE_ROWS_MAX: usize = 20;
 
-pub(super) fn read(text: &str, reader: &mut Reader) {
+pub(super) fn read(text: &str, reader: &mut KeyFileReader) {
     let (mut rows, names, titles) = find_header(text);
     let names = match names {
         Ok(names) => names,
@@ -51,21 +51,22 @@ pub(super) fn read(text: &str, reader: &mut Reader) {
 
 /// Finds the row and the delimiter that give the most of the necessary columns. Returns the rows
 /// after it, its cells, and the number of rows above it.
-fn find_header(text: &str) -> (Rows<'_>, Result<Vec<String>, String>, usize) {
+fn find_header(text: &str) -> (CsvRows<'_>, Result<Vec<String>, String>, usize) {
     let (delimiters, start) = match named_delimiter(text) {
         Some((delimiter, start)) => (vec![delimiter], start),
         None => (DELIMITERS.to_vec(), 0),
     };
     let (mut best, mut most) = ((delimiters[0], 0), 0);
     for delimiter in delimiters {
-        let mut rows = Rows::new(&text[start..], delimiter);
+        let mut rows = CsvRows::new(&text[start..], delimiter);
         for titles in 0..=TITLE_ROWS_MAX {
             let Ok(Some(cells)) = rows.next_row() else {
                 break;
             };
-            let has = |is: fn(Column) -> bool| cells.iter().any(|it| is(Column::named(it)));
-            let found =
-                u8::from(has(Column::is_secret)) + u8::from(has(|it| it == Column::License));
+            let has =
+                |is: fn(KeyFileColumn) -> bool| cells.iter().any(|it| is(KeyFileColumn::named(it)));
+            let found = u8::from(has(KeyFileColumn::is_secret))
+                + u8::from(has(|it| it == KeyFileColumn::License));
             if found > most {
                 (best, most) = ((delimiter, titles), found);
             }
@@ -75,7 +76,7 @@ fn find_header(text: &str) -> (Rows<'_>, Result<Vec<String>, String>, usize) {
         }
     }
     let (delimiter, titles) = best;
-    let mut rows = Rows::new(&text[start..], delimiter);
+    let mut rows = CsvRows::new(&text[start..], delimiter);
     let names = std::iter::repeat_with(|| rows.next_row()).nth(titles);
     let names = names.and_then(Result::transpose);
     (rows, names.unwrap_or_else(|| Err(no_header())), titles)
@@ -93,7 +94,7 @@ fn named_delimiter(text: &str) -> Option<(u8, usize)> {
 }
 
 /// Splits a text into rows, in buffers of a fixed size.
-struct Rows<'a> {
+struct CsvRows<'a> {
     parser: csv_core::Reader,
     rest: &'a [u8],
     /// The line on which the latest row begins.
@@ -105,7 +106,7 @@ struct Rows<'a> {
     ends: Vec<usize>,
 }
 
-impl<'a> Rows<'a> {
+impl<'a> CsvRows<'a> {
     fn new(text: &'a str, delimiter: u8) -> Self {
         Self {
             parser: csv_core::ReaderBuilder::new().delimiter(delimiter).build(),
@@ -190,14 +191,14 @@ struct CutDetector {
 }
 
 impl CutDetector {
-    fn note(&mut self, header: &Header, cells: &[&str]) {
+    fn note(&mut self, header: &KeyFileHeader, cells: &[&str]) {
         let bytes = final_key(header, cells).map(str::len);
         self.key_bytes = bytes.filter(|_| self.rows == 0 || bytes == self.key_bytes);
         self.fewest_cells = Some(cells.len().min(self.fewest_cells.unwrap_or(usize::MAX)));
         self.rows += 1;
     }
 
-    fn is_shorter(&self, header: &Header, columns: usize, cells: &[&str]) -> bool {
+    fn is_shorter(&self, header: &KeyFileHeader, columns: usize, cells: &[&str]) -> bool {
         let usual = self.key_bytes.filter(|_| self.rows > 1);
         let keys = usual.zip(final_key(header, cells));
         cells.len() < columns.min(self.fewest_cells.unwrap_or(columns))
@@ -206,7 +207,7 @@ impl CutDetector {
 }
 
 /// The last cell of a row, if that is its key.
-fn final_key<'a>(header: &Header, cells: &[&'a str]) -> Option<&'a str> {
+fn final_key<'a>(header: &KeyFileHeader, cells: &[&'a str]) -> Option<&'a str> {
     let (last, before) = cells.split_last()?;
-    (header.column(before.len()) == Column::Key).then_some(*last)
+    (header.column(before.len()) == KeyFileColumn::Key).then_some(*last)
 }

@@ -29,17 +29,17 @@ const AMBIGUOUS: &str = "the date can be read in more than one way, like 01/02/2
                          2027-12-31, or pass --date-order dmy, mdy or ymd";
 
 #[derive(Default)]
-pub(super) struct Expiry {
+pub(super) struct ImportedExpiry {
     /// The time in RFC 3339, or `None` if the key does not expire.
     pub(super) time: Option<String>,
     /// True if the cell has a time of day but no zone.
     pub(super) assumes_utc: bool,
 }
 
-pub(super) fn read(cell: &str, order: Option<DateOrder>) -> Result<Expiry, &'static str> {
+pub(super) fn read(cell: &str, order: Option<DateOrder>) -> Result<ImportedExpiry, &'static str> {
     let text = cell.to_ascii_lowercase();
     if ["never", "none", "n/a", "-", "infinity"].contains(&text.as_str()) {
-        return Ok(Expiry::default());
+        return Ok(ImportedExpiry::default());
     }
     let exact = match (text.len(), text.parse::<i64>()) {
         (10, Ok(seconds)) => Timestamp::from_second(seconds).ok(),
@@ -47,7 +47,7 @@ pub(super) fn read(cell: &str, order: Option<DateOrder>) -> Result<Expiry, &'sta
         _ => cell.parse().ok(),
     };
     if let Some(time) = exact {
-        return Ok(Expiry {
+        return Ok(ImportedExpiry {
             time: Some(time.to_string()),
             assumes_utc: false,
         });
@@ -62,14 +62,14 @@ pub(super) fn read(cell: &str, order: Option<DateOrder>) -> Result<Expiry, &'sta
     let day = date(day.trim_end_matches([' ', ',', 't']), order)?;
     // Databases write the last day that they know for "never".
     if day.year() == 9999 {
-        return Ok(Expiry::default());
+        return Ok(ImportedExpiry::default());
     }
     let (time, offset) = match clock {
         "" => (Time::midnight(), Some("Z")),
         clock => time_of_day(clock).ok_or(UNREADABLE)?,
     };
     let time = format!("{day}T{time}{}", offset.unwrap_or("Z")).parse::<Timestamp>();
-    Ok(Expiry {
+    Ok(ImportedExpiry {
         time: Some(time.map_err(|_| UNREADABLE)?.to_string()),
         assumes_utc: offset.is_none(),
     })

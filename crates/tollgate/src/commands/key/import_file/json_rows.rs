@@ -1,12 +1,12 @@
 //! Reads a key file in JSON: objects one after another, an array of them, or a listing such as
 //! `{"items": […]}`. Only one object is parsed at a time.
 
-use super::columns::{COLUMNS_MAX, Column};
-use super::{ROW_BYTES_MAX, Reader, row_too_long};
+use super::columns::{COLUMNS_MAX, KeyFileColumn};
+use super::{KeyFileReader, ROW_BYTES_MAX, row_too_long};
 use crate::cli::input::{json, line_at};
 use serde::de::IgnoredAny;
 
-pub(super) fn read(text: &str, reader: &mut Reader) {
+pub(super) fn read(text: &str, reader: &mut KeyFileReader) {
     let (mut line, mut counted) = (1, 0);
     let mut line_of = |part: &str| {
         let offset = json::offset(text, part);
@@ -55,11 +55,11 @@ fn list_in(value: &str) -> Option<&str> {
     let mut lists = json::members(value).filter(|(_, value)| has_objects(value));
     let (_, list) = lists.next()?;
     let is_row = json::members(value)
-        .any(|(name, value)| value.starts_with('"') && Column::named(name).is_secret());
+        .any(|(name, value)| value.starts_with('"') && KeyFileColumn::named(name).is_secret());
     (!is_row && lists.next().is_none()).then_some(list)
 }
 
-fn read_object(line: usize, object: &str, reader: &mut Reader) -> Result<(), String> {
+fn read_object(line: usize, object: &str, reader: &mut KeyFileReader) -> Result<(), String> {
     if !object.starts_with('{') {
         return Err("expected a JSON object with a license and a key".to_owned());
     }
@@ -73,10 +73,10 @@ fn read_object(line: usize, object: &str, reader: &mut Reader) -> Result<(), Str
     for (name, value) in json::members(object) {
         let name = string(name)?;
         // Other values are kept as they are written. A number as a key may have been rounded.
-        cells.push(match Column::named(&name) {
+        cells.push(match KeyFileColumn::named(&name) {
             _ if value.starts_with('"') => string(value)?,
             _ if value == "null" => String::new(),
-            Column::Key | Column::Sha256 | Column::Name => {
+            KeyFileColumn::Key | KeyFileColumn::Sha256 | KeyFileColumn::Name => {
                 return Err(format!("{} must be a string", name.trim().escape_debug()));
             }
             _ => value.to_owned(),

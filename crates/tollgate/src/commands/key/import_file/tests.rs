@@ -8,7 +8,7 @@ use tollgate_core::base::hex;
 use tollgate_core::model::identity::Lookup;
 
 /// Reads a file with short keys allowed, which keeps the examples brief.
-fn parse(bytes: &[u8]) -> Result<Vec<Row>, Vec<String>> {
+fn parse(bytes: &[u8]) -> Result<Vec<KeyFileRow>, Vec<String>> {
     let options = KeyFileOptions {
         allow_short_keys: true,
         date_order: None,
@@ -118,7 +118,7 @@ proptest! {
         let (bytes, lines) = style.save(&rows);
         let expected = rows.into_iter().zip(lines).map(|([license, key, name], line)| {
             let (sha256, name) = (sha256(&key), Some(name));
-            Row { line, entry: ImportedKeyEntry { license, sha256, name, ..Default::default() } }
+            KeyFileRow { line, entry: ImportedKeyEntry { license, sha256, name, ..Default::default() } }
         });
         prop_assert_eq!(parse(&bytes), Ok(expected.collect()));
     }

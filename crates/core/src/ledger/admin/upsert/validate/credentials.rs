@@ -9,7 +9,7 @@ use crate::model::problem::Problem;
 use crate::protocol::credentials::{CredentialItem, PROVIDERS_BYTES_MAX};
 use std::collections::BTreeMap;
 
-type Providers<'a> = BTreeMap<&'a Name, &'a IdentityProvider>;
+type StatedProviders<'a> = BTreeMap<&'a Name, &'a IdentityProvider>;
 
 impl<'a> Validator<'a> {
     pub(super) fn credential_items(&mut self) {
@@ -47,9 +47,9 @@ impl<'a> Validator<'a> {
         self.credentials.values().filter(needs_key).count()
     }
 
-    fn providers_after(&self, items: &[&'a CredentialItem]) -> Providers<'a> {
+    fn providers_after(&self, items: &[&'a CredentialItem]) -> StatedProviders<'a> {
         let stored = self.catalog.identity_providers();
-        let mut providers: Providers<'a> = stored.map(|it| (&it.id, it)).collect();
+        let mut providers: StatedProviders<'a> = stored.map(|it| (&it.id, it)).collect();
         for item in items {
             match item {
                 CredentialItem::Provider(provider) => providers.insert(&provider.id, provider),
@@ -60,7 +60,7 @@ impl<'a> Validator<'a> {
         providers
     }
 
-    fn providers(&mut self, providers: &Providers<'_>) {
+    fn providers(&mut self, providers: &StatedProviders<'_>) {
         let (mut issuers, mut bytes) = (BTreeMap::new(), 0_usize);
         for (id, provider) in providers {
             bytes = bytes.saturating_add(Tagged(provider).size_bytes());
@@ -81,7 +81,7 @@ impl<'a> Validator<'a> {
         );
     }
 
-    fn caller(&mut self, caller: &DeclaredCaller, license: &Name, providers: &Providers<'_>) {
+    fn caller(&mut self, caller: &DeclaredCaller, license: &Name, providers: &StatedProviders<'_>) {
         if !self.licenses.contains_key(license) && self.catalog.license(license.as_str()).is_none()
         {
             self.unknown(&caller.field(), "license", license);

@@ -12,7 +12,7 @@ pub(in crate::ledger::admin) use licenses::validate_new_key;
 
 use super::{CUSTOMERS_MAX, KEYS_MAX, LICENSES_MAX, PLAN_VERSIONS_MAX, switches};
 use crate::catalog::Catalog;
-use crate::model::account::{Name, Per, Window};
+use crate::model::account::{Name, Per};
 use crate::model::catalog::{
     Allowance, Key, LIMITS_PER_PLAN_MAX, License, Limit, OnSwitch, PERMITS_MAX, QUOTA_MAX,
     SecretMac,
@@ -21,6 +21,7 @@ use crate::model::problem::{Problem, Problems, nearest, no_quota_per_address};
 use crate::model::rate::{BURST_MAX, HIGH_BURST_MAX};
 use crate::model::routes::Route;
 use crate::model::terms::PLAN_LIMITS_MAX;
+use crate::model::window::Window;
 use crate::protocol::admin::Item;
 use crate::protocol::credentials::CredentialItem;
 use crate::protocol::item::{ItemView, LicenseView, PlanView};

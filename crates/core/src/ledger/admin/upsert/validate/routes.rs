@@ -11,7 +11,7 @@ use crate::protocol::item::PlanView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-type Routes<'a> = BTreeMap<&'a Name, &'a Route>;
+type StatedRoutes<'a> = BTreeMap<&'a Name, &'a Route>;
 
 impl<'a> Validator<'a> {
     /// Validates the routes that the change states.
@@ -142,7 +142,7 @@ impl<'a> Validator<'a> {
         if plans.is_empty() {
             return;
         }
-        let routes: Routes<'_> = match self.replaces_routes {
+        let routes: StatedRoutes<'_> = match self.replaces_routes {
             true => self.routes.clone(),
             false => self
                 .catalog
@@ -195,7 +195,7 @@ impl<'a> Validator<'a> {
         field: &str,
         plan: PlanView<'_>,
         is_pinned: bool,
-        routes: &Routes<'_>,
+        routes: &StatedRoutes<'_>,
     ) {
         // The rate of a throttle repeats the routes of its quota.
         let limits = plan
@@ -222,7 +222,7 @@ impl<'a> Validator<'a> {
     }
 
     /// A request that costs more than a throttle's burst would be refused instead of slowed.
-    fn throttle_bursts(&mut self, field: &str, plan: PlanView<'_>, routes: &Routes<'_>) {
+    fn throttle_bursts(&mut self, field: &str, plan: PlanView<'_>, routes: &StatedRoutes<'_>) {
         for limit in plan.limits {
             let (Some(terms), Allowance::Rate(pace)) =
                 (plan.terms.limits.get(&limit.name), limit.allowance)
@@ -253,7 +253,7 @@ impl<'a> Validator<'a> {
         }
     }
 
-    fn limits_per_request(&mut self, field: &str, plan: PlanView<'_>, routes: &Routes<'_>) {
+    fn limits_per_request(&mut self, field: &str, plan: PlanView<'_>, routes: &StatedRoutes<'_>) {
         if plan.limits.len() <= LIMITS_PER_REQUEST_MAX {
             return;
         }

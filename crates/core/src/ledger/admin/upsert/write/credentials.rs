@@ -3,7 +3,7 @@
 //! A key never changes its license, because usage is counted under it. A caller that moves therefore
 //! gets another key, and its former key stays in the catalog for late reports.
 
-use super::{Writer, with_field};
+use super::{CatalogWriter, with_field};
 use crate::base::hex;
 use crate::catalog::Catalog;
 use crate::model::account::{Environment, Name};
@@ -15,7 +15,7 @@ use crate::protocol::credentials::CredentialItem;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-impl Writer<'_> {
+impl CatalogWriter<'_> {
     pub(super) fn credential(&mut self, item: &CredentialItem) {
         let catalog = &self.ledger.catalog;
         match item {
@@ -23,7 +23,11 @@ impl Writer<'_> {
                 let before = catalog.identity_provider(provider.id.as_str());
                 if before != Some(provider) {
                     let resource = format!("identity_provider/{}", provider.id);
-                    self.state(before.map(|it| json!(it)), Some(json!(provider)), resource);
+                    self.append_audit_entry(
+                        before.map(|it| json!(it)),
+                        Some(json!(provider)),
+                        resource,
+                    );
                     self.ledger.catalog.put_identity_provider(provider.clone());
                 }
             }
@@ -50,14 +54,14 @@ impl Writer<'_> {
         for client in &clients {
             self.remove_caller(client);
         }
-        self.state(Some(before), None, format!("identity_provider/{id}"));
+        self.append_audit_entry(Some(before), None, format!("identity_provider/{id}"));
         self.ledger.catalog.remove_identity_provider(id);
     }
 
     fn remove_caller(&mut self, caller: &DeclaredCaller) {
         let catalog = &self.ledger.catalog;
         if let Some(key) = catalog.key_of_identity(caller.digest()).cloned() {
-            self.state(Some(caller_view(catalog, &key)), None, resource(caller));
+            self.append_audit_entry(Some(caller_view(catalog, &key)), None, resource(caller));
             self.retire(&key);
         }
     }
@@ -110,7 +114,7 @@ impl Writer<'_> {
         catalog.put_key_details(&key.id, details);
         let after = caller_view(catalog, &key);
         catalog.put_key(key);
-        self.state(before, Some(after), resource(caller));
+        self.append_audit_entry(before, Some(after), resource(caller));
     }
 
     /// Stops finding a key by its caller, and tells the edges that hold it.

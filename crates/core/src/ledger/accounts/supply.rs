@@ -1,0 +1,90 @@
+//! [`Supply`]: how many units a quota account can have, counting its quota, credits and overage.
+
+use super::tally::Tally;
+use super::windows::WindowState;
+use super::{AccountLayer, Row};
+use crate::base::ids::Units;
+use crate::catalog::QuotaTerms;
+use crate::model::account::AccountId;
+use crate::model::catalog::QUOTA_MAX;
+
+/// What an account can have at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Supply {
+    /// The hard bound: the quota, plus the credits that the account has taken or can take, plus the
+    /// overage cap.
+    pub limit: Units,
+    /// The amount that pools, leases and recalls are sized by. Without overage this is the limit.
+    /// With overage it is the quota and the credits, or what was used and leased if that is more,
+    /// because a cap can be far larger than any real usage.
+    pub scale: Units,
+    /// The units of the quota and the credits that are not used yet.
+    pub before_overage: Units,
+    /// The estimate that edges are given. With a cap, it is above the cap exactly while
+    /// `before_overage` is not zero, so an edge can tell when overage begins. Otherwise it leaves out
+    /// the units that a crash has forfeited.
+    pub remaining: Units,
+    /// True if other accounts hold credits that this one could use if they come back.
+    pub may_grow: bool,
+}
+
+impl AccountLayer {
+    /// What an account can have now. Returns `None` in the same cases as [`Self::limit`].
+    #[must_use]
+    pub fn supply(&self, account: &AccountId) -> Option<Supply> {
+        let is_open = self.window_state(account) == WindowState::Open;
+        if !is_open || !self.has_room_for(account) {
+            return None;
+        }
+        let row = self.accounts.get(account).copied().unwrap_or_default();
+        Some(self.supply_under(account, &row, self.terms_of(account)?))
+    }
+
+    /// The catalog's terms for an account.
+    pub(super) fn terms_of(&self, account: &AccountId) -> Option<QuotaTerms> {
+        // An account in use has positions, which keep its memo current.
+        let mut memo = self.accounts.memo(account).copied().unwrap_or_default();
+        memo.terms(&self.catalog, account)
+    }
+
+    pub(super) fn supply_under(&self, account: &AccountId, row: &Row, terms: QuotaTerms) -> Supply {
+        let none = Tally::default();
+        let tally = self.tally(account).unwrap_or(&none);
+        let (mut unspent, mut may_grow) = (tally.held_total(), false);
+        for (id, credit) in self.credits_of(account) {
+            unspent = unspent.saturating_add(credit.free(self.meta.time));
+            may_grow |= credit.held > tally.held.get(&id).copied().unwrap_or(0);
+        }
+        let add = |one: Units, other: Units| one.saturating_add(other).min(QUOTA_MAX);
+        let paid = add(terms.included, add(tally.credits, unspent));
+        let limit = add(paid, terms.cap);
+        let unsettled = row.unsettled(limit);
+        let quota_left = tally.quota_left(tally.used(row), terms);
+        let before_overage = add(quota_left, unspent).min(unsettled);
+        let forfeited = match self.lost(account) {
+            lost if lost > 0 && !self.catalog.refunds(account) => lost,
+            _ => 0,
+        };
+        let obtainable = unsettled.saturating_sub(forfeited);
+        let remaining = match (terms.cap, before_overage) {
+            (0, _) => obtainable,
+            (cap, 0) => obtainable.min(cap),
+            (cap, units) => add(cap, units),
+        };
+        Supply {
+            limit,
+            scale: paid.max(row.committed()).min(limit),
+            before_overage,
+            remaining,
+            may_grow,
+        }
+    }
+
+    /// The limit up to which units of an account can be leased now: its quota, its credits and its
+    /// overage cap. Returns `None` if it has no quota, its window is not open, or its license has
+    /// too many users ([`super::cardinality`]).
+    #[must_use]
+    pub fn limit(&self, account: &AccountId) -> Option<Units> {
+        self.supply(account).map(|supply| supply.limit)
+    }
+}

@@ -1,0 +1,148 @@
+//! Turns the ledger of a backup into the first state of a new incarnation, and answers what edges
+//! ask about the sessions that they had before.
+//!
+//! This happens outside the log, once on each node. The result depends only on the backup and the
+//! members, so all nodes reach the same digest.
+//!
+//! Each incarnation takes its session ids from a range of its own. A restore closes all sessions,
+//! and ends the previous range with a *marker*, which is a closed session of boot 0. An id between a
+//! marker and the end of its range was given out after the backup was taken. The marker has the
+//! time of the backup, and expires like any other session.
+
+use super::tables::audit::NewAuditEntry;
+use crate::base::ids::{Boot, Incarnation, NodeId, Nonce, Revision, Seq, SessionId, Slot};
+use crate::base::time::LedgerTime;
+use crate::catalog::records::{CatalogKey, CatalogMeta, CatalogRecord};
+use crate::ledger::Ledger;
+use crate::ledger::tables::sessions::Session;
+use crate::model::account::Name;
+use crate::protocol::audit::Action;
+use crate::protocol::command::OpenSessionReply;
+use crate::protocol::version::CLUSTER_VERSION_2;
+use serde_json::json;
+use std::collections::{BTreeSet, VecDeque};
+
+/// How many session ids each incarnation has.
+const SESSION_IDS: u64 = 1_000_000_000;
+
+/// The highest session id of the incarnations before this one.
+fn last_id_before(incarnation: Incarnation) -> SessionId {
+    SessionId(incarnation.0.saturating_sub(1).saturating_mul(SESSION_IDS))
+}
+
+fn is_marker(session: &Session) -> bool {
+    session.boot == Boot(0)
+}
+
+impl Ledger {
+    /// Begins the next incarnation, whose nodes are `members`, and records that in the audit log.
+    /// The new state belongs to the next log index.
+    ///
+    /// Outstanding units stay outstanding, because edges may have spent them. Cluster version 1
+    /// is raised to 2, so that the cluster gets the id by which edges tell two restores apart.
+    pub fn begin_incarnation(&mut self, members: &BTreeSet<NodeId>) {
+        let Ok(principal) = Name::new("tollgate") else {
+            unreachable!("this is a valid name");
+        };
+        let before = json!({
+            "incarnation": self.meta.incarnation,
+            "cluster_version": self.meta.cluster_version,
+            "index": self.meta.index,
+            "digest": format!("{:032x}", self.digest()),
+        });
+        self.meta.incarnation = self.meta.incarnation.next();
+        self.meta.index = self.meta.index.saturating_add(1);
+        self.meta.cluster_version = self.meta.cluster_version.max(CLUSTER_VERSION_2);
+        let version = self.cluster_version();
+        self.catalog.set_cluster_version(version);
+        let revision = Revision {
+            incarnation: self.meta.incarnation,
+            ..self.catalog.revision()
+        };
+        let meta = CatalogRecord::Meta(CatalogMeta { revision });
+        self.catalog.restore(CatalogKey::Meta, meta);
+        self.forget_nodes();
+        self.end_sessions(&principal);
+        let after = json!({
+            "incarnation": self.meta.incarnation,
+            "cluster_version": self.meta.cluster_version,
+            "members": members,
+        });
+        self.append_audit_entry(NewAuditEntry {
+            principal: &principal,
+            reason: &"the cluster was restored from a backup of this time".into(),
+            action: Action::Update,
+            resource: "cluster/incarnation".to_owned(),
+            before: Some(before),
+            after: Some(after),
+            revision,
+        });
+    }
+
+    fn forget_nodes(&mut self) {
+        let nodes: Vec<NodeId> = self.nodes.iter().map(|(node, _)| *node).collect();
+        for node in nodes {
+            self.nodes.remove(&node);
+        }
+        for node in self.drained().collect::<Vec<_>>() {
+            self.set_drained(node, false);
+        }
+        for slot in Slot::all() {
+            self.slots.update(&slot, |entry| entry.owner = None);
+        }
+        self.meta.routes_index = self.meta.index;
+    }
+
+    fn end_sessions(&mut self, identity: &Name) {
+        let open: Vec<SessionId> = self.sessions.boots().map(|(_, id)| id).collect();
+        for id in open {
+            self.sessions.update(id, |session| session.closed = true);
+        }
+        let marker = Session {
+            identity: identity.clone(),
+            boot: Boot(0),
+            nonce: Nonce(0),
+            last_seq: Seq(0),
+            hashes: VecDeque::new(),
+            seen: self.meta.time,
+            closed: true,
+        };
+        let id = self.meta.last_session.next();
+        self.sessions.put(id, marker);
+        self.meta.last_session = id.max(last_id_before(self.meta.incarnation));
+    }
+
+    /// The answer to an edge that asks for a session of an earlier incarnation, or `None` if `id` is
+    /// not such a session. The answer never changes a replica, so any node can give it.
+    ///
+    /// `Opened` with boot 0 opens nothing. It says that this ledger has exactly the reports up to
+    /// `last_seq`, so the edge may report the later ones in a new session. `Expired` means that the
+    /// ledger can no longer tell.
+    #[must_use]
+    pub fn earlier_session(&self, id: SessionId, identity: &Name) -> Option<OpenSessionReply> {
+        if id == SessionId(0) || id > last_id_before(self.meta.incarnation) {
+            return None;
+        }
+        let range = |id: SessionId| id.0.saturating_sub(1) / SESSION_IDS;
+        let last_seq = match self.sessions.at_or_before(id) {
+            Some((found, it)) if is_marker(it) && range(found) == range(id) => Seq(0),
+            Some((found, it)) if found == id && it.identity == *identity => it.last_seq,
+            _ => return Some(OpenSessionReply::Expired),
+        };
+        Some(OpenSessionReply::Opened {
+            session: id,
+            boot: Boot(0),
+            last_seq,
+        })
+    }
+
+    /// The times of the backups from which this data was restored, oldest first. A backup is
+    /// forgotten when it is 35 days old.
+    pub fn restored_backups(&self) -> impl Iterator<Item = LedgerTime> {
+        (2..=self.meta.incarnation.0).filter_map(|incarnation| {
+            let last = last_id_before(Incarnation(incarnation));
+            let (_, session) = self.sessions.at_or_before(last)?;
+            is_marker(session).then_some(session.seen)
+        })
+    }
+}
