@@ -96,39 +96,12 @@ impl Proxy {
         self.address
     }
 
-    /// Changes the faults of one direction, from the next datagram on; a cut also takes what is under way.
+    /// Changes the faults of one direction, from the next datagram on.
     pub fn set(&self, direction: Direction, faults: Faults) {
         self.link.lane(direction).line().set(faults);
     }
 
-    /// The faults of one direction.
-    #[must_use]
-    pub fn faults(&self, direction: Direction) -> Faults {
-        self.link.lane(direction).line().faults()
-    }
-
-    /// Cuts one direction; its other faults stay set.
-    pub fn cut(&self, direction: Direction) {
-        self.set_cut(direction, true);
-    }
-
-    /// Cuts both directions; their other faults stay set.
-    pub fn cut_both(&self) {
-        DIRECTIONS.iter().for_each(|direction| self.cut(*direction));
-    }
-
-    /// Cuts one client off, both ways: what it sends and is sent from now on is dropped. Others do not notice.
-    pub fn cut_off(&self, client: SocketAddr) {
-        for direction in DIRECTIONS {
-            self.block(Block {
-                client,
-                direction,
-                dropped: Arc::default(),
-            });
-        }
-    }
-
-    /// Adds a rule. It applies until [`Self::unblock`] or [`Self::heal`] removes it.
+    /// Adds a rule. It applies until [`Self::unblock`] removes it.
     pub fn block(&self, block: Block) {
         lock(&self.link.blocks).push(block);
     }
@@ -136,23 +109,6 @@ impl Proxy {
     /// Removes the rules that share the counter `dropped`.
     pub fn unblock(&self, dropped: &Arc<AtomicU64>) {
         lock(&self.link.blocks).retain(|block| !Arc::ptr_eq(&block.dropped, dropped));
-    }
-
-    /// Lifts all cuts; the other faults stay set.
-    pub fn heal(&self) {
-        lock(&self.link.blocks).clear();
-        DIRECTIONS
-            .iter()
-            .for_each(|direction| self.set_cut(*direction, false));
-    }
-
-    fn set_cut(&self, direction: Direction, cut: bool) {
-        let mut line = self.link.lane(direction).line();
-        let faults = Faults {
-            cut,
-            ..line.faults()
-        };
-        line.set(faults);
     }
 
     /// What became of the datagrams of one direction.

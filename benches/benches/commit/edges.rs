@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tollgate::admin_client::AdminClient;
-use tollgate::local_cluster::{LocalCluster, NODES};
+use tollgate::local_cluster::{LocalCluster, NODES, Name};
 use tollgate_benches::goals::Goals;
 use tollgate_benches::workload::Numbers;
 use tollgate_edge::{CheckRequest, Edge};
@@ -69,11 +69,10 @@ pub(crate) async fn print(home: &Path, edges: usize, goals: &mut Goals) {
 
 /// Prints its row.
 async fn measure(home: &Path, edges: usize) -> Borne {
-    let mut cluster = LocalCluster::prepare(home, &std::env::current_exe().unwrap()).unwrap();
-    for node in cluster.nodes() {
-        node.start().unwrap();
-    }
-    let admin = AdminClient::new(&cluster.admin_args()).unwrap();
+    let cluster = LocalCluster::prepare(home, &std::env::current_exe().unwrap(), NODES).unwrap();
+    let start = |id| cluster.start(Name::Node(id), &[]).unwrap();
+    let mut nodes: Vec<_> = (1..=NODES).map(start).collect();
+    let admin = AdminClient::new(&cluster.admin(1..=NODES)).unwrap();
     let leader = settled(&admin).await;
     let keys = add_customers(&admin, CUSTOMERS, QUOTA).await;
     let mut config = tollgate::commands::edge::load(&home.join("edge-1.toml"))
@@ -97,7 +96,7 @@ async fn measure(home: &Path, edges: usize) -> Borne {
         callers.spawn(call(edge, credentials, Numbers::new(seed), tally.clone()));
     }
     let totals = async || {
-        let pids = (1..=NODES).map(|node| cluster.pid(node).unwrap());
+        let pids = nodes.iter().map(|node| node.pid());
         [
             applied(&leader).await as f64,
             pids.map(cpu_seconds).sum(),
@@ -117,7 +116,7 @@ async fn measure(home: &Path, edges: usize) -> Borne {
         nodes_cpu * 1e3,
         edges_cpu * 1e3
     );
-    cluster.must_run().unwrap();
+    nodes.iter_mut().for_each(|node| node.must_run().unwrap());
     callers.shutdown().await;
     let close = |edge: Edge| async move { edge.close(PATIENCE).await };
     for left in JoinSet::from_iter(connected.into_iter().map(close))

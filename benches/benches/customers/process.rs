@@ -2,12 +2,11 @@
 
 use crate::Failure;
 use crate::options::Options;
-use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use tollgate::harness::process::{self, clean_command};
 
 /// The longest wait for anything. Loading a million customers on a slow machine takes minutes.
 const DEADLINE: Duration = Duration::from_secs(30 * 60);
@@ -16,9 +15,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The unit of the times in `/proc/PID/stat`.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
-
-/// The lines of a process's log that an error quotes.
-const LOG_LINES: usize = 10;
 
 /// Waits until `is_done` returns true. `what` completes the sentence "timed out waiting for".
 pub(crate) fn wait_for(
@@ -67,11 +63,7 @@ pub(crate) struct Memory {
 }
 
 /// A child process that is killed when it is dropped.
-pub(crate) struct Process {
-    pub(crate) name: String,
-    child: Child,
-    log: PathBuf,
-}
+pub(crate) struct Process(pub(crate) process::Process);
 
 impl Process {
     /// Runs `program` in `dir`, with its output in `NAME.out` and its errors in `NAME.log`.
@@ -82,32 +74,19 @@ impl Process {
         name: &str,
         dir: &Path,
         program: impl AsRef<OsStr>,
-        arguments: &[&str],
+        arguments: &[impl AsRef<OsStr>],
     ) -> Result<Self, Failure> {
         let log = dir.join(format!("{name}.log"));
-        let mut command = Command::new("setpriv");
-        // These variables would override the generated configuration.
-        for (variable, _) in std::env::vars_os() {
-            if variable.as_encoded_bytes().starts_with(b"TOLLGATE_") && variable != "TOLLGATE_LOG" {
-                command.env_remove(variable);
-            }
-        }
-        let child = command
-            .args(["--pdeathsig", "KILL"])
-            .arg(program)
-            .args(arguments)
-            .current_dir(dir)
-            .stdin(Stdio::null())
-            .stdout(File::create(log.with_extension("out"))?)
-            .stderr(File::options().create(true).append(true).open(&log)?)
-            .spawn()
+        let mut command = clean_command("setpriv", dir);
+        command.args(["--pdeathsig", "KILL"]).arg(program);
+        let output = Some(File::create(log.with_extension("out"))?);
+        let process = process::Process::start(name, command.args(arguments), &log, output)
             .map_err(|error| format!("cannot run setpriv, which is in util-linux: {error}"))?;
-        let name = name.to_owned();
-        Ok(Self { name, child, log })
+        Ok(Self(process))
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.0.pid()
     }
 
     /// The CPU time so far. Unlike the counters of each thread, it includes threads that have ended.
@@ -119,26 +98,20 @@ impl Process {
             (Some(&state), Some([user, system])) if state != "Z" => {
                 Ok(CLOCK_TICK * (user.parse::<u32>()? + system.parse::<u32>()?))
             }
-            _ => Err(self.failure("has exited")),
+            _ => Err(self.0.failure("has exited").into()),
         }
     }
 
     pub(crate) fn memory(&self) -> Result<Memory, Failure> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid()))?;
-        let megabytes = |field: &str| {
-            let line = status.lines().find_map(|line| line.strip_prefix(field))?;
-            let kibibytes: f64 = line.split_whitespace().next()?.parse().ok()?;
-            Some(kibibytes * 1024.0 / 1e6)
-        };
-        match (megabytes("VmRSS:"), megabytes("VmHWM:")) {
+        match (megabytes(&self.0, "VmRSS"), megabytes(&self.0, "VmHWM")) {
             (Some(resident), Some(peak)) => Ok(Memory { resident, peak }),
-            _ => Err(self.failure("has exited")),
+            _ => Err(self.0.failure("has exited").into()),
         }
     }
 
     /// Waits until `is_ready` returns true, and fails if the process exits first.
     pub(crate) fn wait_until(&self, mut is_ready: impl FnMut() -> bool) -> Result<(), Failure> {
-        wait_for(&format!("{} to be ready", self.name), || {
+        wait_for(&format!("{} to be ready", self.0.name), || {
             self.cpu().map(|_| is_ready())
         })
     }
@@ -146,35 +119,18 @@ impl Process {
     /// Waits for a successful exit, and returns the highest peak memory that was seen, in MB.
     pub(crate) fn finish(&mut self) -> Result<f64, Failure> {
         let mut peak = 0.0;
-        wait_for(&format!("{} to exit", self.name), || {
-            peak = self.memory().map_or(peak, |memory| memory.peak);
-            match self.child.try_wait()? {
-                Some(status) if !status.success() => {
-                    Err(self.failure(&format!("failed ({status})")))
-                }
-                status => Ok(status.is_some()),
-            }
+        self.0.finish(DEADLINE, |process| {
+            peak = megabytes(process, "VmHWM").unwrap_or(peak);
         })?;
         Ok(peak)
     }
 
     /// Shuts the process down gracefully.
     pub(crate) fn stop(&mut self) -> Result<(), Failure> {
-        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
-        self.finish().map(drop)
-    }
-
-    fn failure(&self, what: &str) -> Failure {
-        let log = fs::read_to_string(&self.log).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
-        let end = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
-        format!("{} {what}. Its log ends with:\n{end}", self.name).into()
+        Ok(self.0.stop(DEADLINE)?)
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+fn megabytes(process: &process::Process, field: &str) -> Option<f64> {
+    Some(process.status::<f64>(field)? * 1024.0 / 1e6)
 }

@@ -1,223 +1,300 @@
-//! The checker's input besides the history: the final ledger, the catalog changes and the faults.
+//! What the runner records during a run, which is all that the checker sees.
 //!
-//! These are plain records, saved as JSON next to the history. They use none of the product's
-//! types, so that a bug in those cannot affect the checker. All times are microseconds since the
-//! start of the run, on the clients' monotonic clock.
+//! Times are microseconds since the start of the run, on the runner's monotonic clock.
 
+use super::catalog::{Catalog, Cost};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// All of it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Evidence {
-    /// The keys that were shown; the index is the history's `subject`.
-    pub subjects: Vec<Subject>,
-    /// What checks under them take from.
-    pub accounts: Vec<Account>,
-    /// The ledger's accounts at the end, as one node tells.
-    pub ledger: Vec<Row>,
-    /// True if the quotas have `after_crash = "refund"`.
-    #[serde(default)]
-    pub refunds: bool,
-    /// The units that were written off, by the name of the account.
-    #[serde(default)]
-    pub written_off: BTreeMap<String, u64>,
-    /// Metered use at the end, by customer, as one node tells.
-    pub usage: Vec<Use>,
-    /// Rates, each over all edges.
-    #[serde(default)]
-    pub rates: Vec<Rate>,
-    /// Every `kill -9` of an edge.
-    pub edge_crashes: Vec<EdgeCrash>,
-    /// The edges' `journal_interval`.
-    pub journal_interval_us: u64,
-    /// The edges' `max_stale`.
-    pub max_stale_us: u64,
-    /// Changes of the catalog, in order.
-    pub changes: Vec<Change>,
-    /// Where each node stood at the end.
-    pub nodes: Vec<NodeEnd>,
-    /// How long each repair took.
-    pub recoveries: Vec<Recovery>,
-    /// From here on every fault was lifted and every process ran.
-    pub calm_from_us: u64,
-    /// Kills of nodes and of edges that were really done.
-    pub kills: Kills,
-    /// Kills that the plan asked for.
-    pub kills_planned: u64,
-    /// A check is judged as *held* if its subject is here: it must never be refused.
-    pub held_subjects: Vec<u32>,
-    /// What went wrong with processes: ended by themselves, not when asked, units in suspense.
-    pub troubles: Vec<String>,
+/// The reasons for which a request of a run can be refused. Any other is recorded as [`OTHER`].
+const REASONS: [&str; 6] = [
+    "credential_missing",
+    "credential_invalid",
+    "credential_revoked",
+    "quota_exceeded",
+    "rate_limited",
+    "unavailable",
+];
+
+/// Stands for a reason that no request of a run should get.
+pub const OTHER: &str = "other";
+
+/// What a client was told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// The request was admitted.
+    Ok,
+    /// The request was refused for this reason.
+    Refused(&'static str),
+    /// There was no connection, so the request was not sent.
+    Unsent,
+    /// No answer came, so the request may or may not have been admitted.
+    Unknown,
 }
 
-/// A key. A check under it takes its cost from every one of its accounts whose window it lies in, or from none.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subject {
-    /// The customer's id.
-    pub customer: String,
-    /// The key's public id.
-    pub key: String,
-    /// Its accounts: indexes into the evidence's.
-    pub accounts: Vec<u32>,
-}
+impl Outcome {
+    /// A refusal with the reason that the response gave.
+    #[must_use]
+    pub fn refused(reason: &str) -> Self {
+        let known = REASONS.into_iter().find(|known| *known == reason);
+        Self::Refused(known.unwrap_or(OTHER))
+    }
 
-/// A quota account, as the catalog makes it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Account {
-    /// Its name, as the ledger writes it.
-    pub account: String,
-    /// The customer that it belongs to.
-    pub customer: String,
-    /// The name of its limit. Every check of a customer takes from one account of each of its limits.
-    pub limit_name: String,
-    /// Its limit at the start, in units.
-    pub limit: u64,
-    /// Whether its limit lets checks go on without units while no node answers: what they come to is excess, and billed.
-    #[serde(default)]
-    pub may_exceed: bool,
-    /// When checks take from it.
-    #[serde(default)]
-    pub window: Window,
-}
-
-/// The stretch of a run in which a quota counts in one account, by ledger time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Window {
-    /// When it begins; 0 where it began before the run.
-    pub from_us: u64,
-    /// When it ends, and the next begins.
-    pub to_us: u64,
-}
-
-impl Default for Window {
-    /// All of the run.
-    fn default() -> Self {
-        Self {
-            from_us: 0,
-            to_us: u64::MAX,
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Refused(reason) => reason,
+            Self::Unsent => "unsent",
+            Self::Unknown => "unknown",
         }
     }
 }
 
-/// The rate of a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rate {
-    /// Whose: an index into the evidence's subjects. Nobody else takes from it.
-    pub subject: u32,
-    /// Units per second.
-    pub per_second: u64,
-    /// Units that may be used at once after a pause.
-    pub burst: u64,
+/// One request to an edge, or to the gateway in front of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Request {
+    /// When it was sent.
+    pub sent_us: u64,
+    /// When its response arrived, or the client gave up.
+    pub answered_us: u64,
+    /// The edge, from 1.
+    pub edge: u64,
+    /// The number of the key that it presented.
+    pub key: usize,
+    /// What it costs.
+    pub cost: Cost,
+    /// What the client was told.
+    pub outcome: Outcome,
+    /// True if the response was marked as overage.
+    pub is_overage: bool,
 }
 
-/// An account of the ledger, in units.
+impl Request {
+    /// Its cost on one meter.
+    #[must_use]
+    pub fn units(&self, meter: usize) -> u64 {
+        self.cost[meter].into()
+    }
+}
+
+/// An administrative change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum What {
+    /// A customer's quota is raised.
+    Raise {
+        /// The customer's position.
+        customer: usize,
+        /// The new quota.
+        units: u64,
+    },
+    /// A customer buys credits.
+    Credit {
+        /// The customer's position.
+        customer: usize,
+        /// The units that are added.
+        units: u64,
+    },
+    /// The key with this number is created.
+    CreateKey(usize),
+    /// The key with this number is revoked.
+    RevokeKey(usize),
+}
+
+/// A change that the administrator asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// What was changed.
+    pub what: What,
+    /// The reason that was given for the audit log. No two changes have the same one.
+    pub reason: String,
+    /// When it was first sent.
+    pub sent_us: u64,
+    /// When the cluster acknowledged it. Without a time, it may or may not have been made.
+    pub acknowledged_us: Option<u64>,
+}
+
+/// The SIGKILL of an edge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EdgeKill {
+    /// The edge, from 1.
+    pub edge: u64,
+    /// A time before the signal was sent. A campaign saw the journal being written after it.
+    pub before_us: u64,
+    /// A time after the process was gone.
+    pub after_us: u64,
+}
+
+/// The loss of all nodes, and their restore from a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore {
+    /// The backup contains all usage and all changes from before this time.
+    pub backup_us: u64,
+    /// When the last node was destroyed.
+    pub lost_us: u64,
+    /// When all edges were served by the restored cluster, or `u64::MAX` if they never were.
+    pub recovered_us: u64,
+}
+
+/// The digest of its ledger that a node reported.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Digest {
+    /// The cluster's incarnation, and the index in its log.
+    pub position: (u64, u64),
+    /// The node.
+    pub node: u64,
+    /// The digest.
+    pub digest: String,
+}
+
+/// A fault that was injected and seen to take effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Injected {
+    /// The name of its kind.
+    pub kind: String,
+    /// The processes that it hit.
+    pub victims: Vec<String>,
+    /// What was done, and how its effect showed.
+    pub detail: String,
+    /// When it began.
+    pub from_us: u64,
+    /// When it was lifted.
+    pub to_us: u64,
+}
+
+/// The wait for full service after the faults of an episode were lifted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    /// When the last fault was lifted.
+    pub from_us: u64,
+    /// How long it took, or what was still missing at the deadline.
+    pub took_us: Result<u64, String>,
+}
+
+/// Something whose duration a scenario judges.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Timed {
+    /// From a repair, or from a fault that leaves a majority, until new customers are admitted.
+    Service,
+    /// The same from the kill of the leader.
+    LeaderTakeover,
+    /// The same from the kill of an issuer.
+    IssuerTakeover,
+    /// From a cut until the nodes that it leaves together agree on a leader.
+    Election,
+    /// From a repair until the node has caught up.
+    CatchUp,
+    /// From SIGTERM until the process has exited.
+    Shutdown,
+}
+
+/// What an edge needed at one moment. Samples are a second apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sample {
+    /// The edge, from 1.
+    pub edge: u64,
+    /// Its resident memory.
+    pub memory_kib: u64,
+    /// The length of its journal.
+    pub journal_kib: u64,
+}
+
+/// A promise that only some scenarios test. `checker/requirements.rs` defines each.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Requirement {
+    /// All that was [`Timed`] was quick, and edges stop giving outdated answers within seconds.
+    Promptness,
+    /// No request of the customer with this id is refused or left without an answer.
+    HeldUnitsServe(String),
+    /// A quota is refused only when it is used up.
+    QuotasAreUsable,
+    /// Both days of the daily quota were used.
+    CrossesMidnight,
+    /// Checks of held units do not wait while their edge is cut off.
+    CutsGoUnnoticed,
+    /// There is no election.
+    LeaderStays,
+    /// Every request gets a decision.
+    NothingFails,
+    /// A rate for each user admits every new user.
+    NewUsersPass,
+    /// Most of a contested rate is admitted.
+    RateIsUsed,
+    /// The memory and the journals of the edges stop growing.
+    MemoryIsBounded,
+    /// No unknown key is admitted.
+    UnknownKeysFail,
+}
+
+/// An account in the ledger, with the fields of the admin API.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the admin API documents the fields")]
 pub struct Row {
-    /// The account, as the ledger writes it.
     pub account: String,
-    /// Posted from reports.
     pub settled: u64,
-    /// Posted beyond what was out.
     pub excess: u64,
-    /// Left the ledger, and neither settled nor returned.
     pub out: u64,
-    /// The limit in force; none if the catalog has no such limit.
+    #[serde(default)]
+    pub written_off: u64,
+    pub closed: bool,
     pub limit: Option<u64>,
 }
 
-/// Metered use of a customer, in units.
+/// What the cluster said at the end, after the edges had reported all their usage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Use {
-    /// The customer's id.
-    pub customer: String,
-    /// Units of all its meters and licenses.
-    pub units: u64,
+pub struct Books {
+    /// The metered units on each meter, by the id of the customer.
+    pub usage: BTreeMap<String, [u64; 3]>,
+    /// The accounts.
+    pub rows: Vec<Row>,
+    /// The units that were reported under a name that the catalog lacks.
+    pub suspense: u64,
+    /// The units of credit that each customer has ever had.
+    pub credits: BTreeMap<usize, u64>,
+    /// The keys that exist, by number, each with true if it is revoked.
+    pub keys: BTreeMap<usize, bool>,
+    /// The reasons in the audit log.
+    pub audited: BTreeSet<String>,
+    /// The output of `tollgate audit verify`.
+    pub audit: Result<String, String>,
+    /// The output of `tollgate usage reconcile`.
+    pub reconciliation: Result<String, String>,
 }
 
-/// A `kill -9` of an edge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EdgeCrash {
-    /// The edge, from 1.
-    pub edge: u32,
-    /// After it was surely gone.
-    pub at_us: u64,
-}
-
-/// A change of the catalog that was asked for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
-    /// What.
-    pub what: What,
-    /// Before it was asked for.
-    pub invoke_us: u64,
-    /// After the cluster acknowledged it; none: the answer never came, so it may have been made or not.
-    pub acked_us: Option<u64>,
-    /// The index of the revision that the acknowledgement named; 0 without one.
-    pub revision: u64,
-}
-
-/// Kinds of changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum What {
-    /// The limit of an account becomes so many units.
-    Raise {
-        /// Which: an index into the evidence's accounts.
-        account: u32,
-        /// Its new limit.
-        to: u64,
-    },
-    /// A key is revoked for good.
-    Revoke {
-        /// Which: an index into the evidence's subjects.
-        subject: u32,
-    },
-}
-
-/// Where a node stood at the end.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeEnd {
-    /// The node.
-    pub node: u64,
-    /// The index its digest belongs to.
-    pub digest_index: u64,
-    /// Digest of its state at that index.
-    pub digest: String,
-    /// Index of its catalog revision.
-    pub revision: u64,
-}
-
-/// From a repair to service: a check of a customer nobody has seen, admitted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recovery {
-    /// The round, from 1.
-    pub round: u64,
-    /// What it is counted from.
-    pub from: String,
-    /// When that was.
-    pub from_us: u64,
-    /// Whether the fault had taken the majority.
-    pub majority_lost: bool,
-    /// How long it took; none: there was no service within the deadline.
-    pub took_us: Option<u64>,
-}
-
-/// Kills by role at the moment.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kills {
-    /// Raft leaders.
-    pub leader: u64,
-    /// Other nodes.
-    pub follower: u64,
-    /// Edges.
-    pub edge: u64,
-}
-
-impl Kills {
-    /// All of them.
-    #[must_use]
-    pub fn total(&self) -> u64 {
-        self.leader + self.follower + self.edge
-    }
+/// Everything besides the requests.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Evidence {
+    /// The customers and their keys.
+    pub catalog: Catalog,
+    /// What the run is judged by in addition to the promises that always hold.
+    pub requirements: Vec<Requirement>,
+    /// When the nodes' clocks reached the midnight of a scenario.
+    pub midnight_us: u64,
+    /// When the last fault had been repaired, and the last change made.
+    pub calm_from_us: u64,
+    /// Why the run ended early, if it did.
+    pub ended_early: Option<String>,
+    /// The durations of what was timed.
+    pub timings: Vec<(Timed, u64)>,
+    /// What the edges needed during an outage.
+    pub samples: Vec<Sample>,
+    /// When a node first reported each Raft term.
+    pub terms: BTreeMap<u64, u64>,
+    /// The administrator's changes, in order.
+    pub changes: Vec<Change>,
+    /// The kills of edges.
+    pub edge_kills: Vec<EdgeKill>,
+    /// The restores.
+    pub restores: Vec<Restore>,
+    /// Every digest that a node reported.
+    pub digests: BTreeSet<Digest>,
+    /// The most that a node's ledger time was ahead of the true time, in milliseconds.
+    pub time_ahead_ms: u64,
+    /// The faults.
+    pub faults: Vec<Injected>,
+    /// One recovery for each episode.
+    pub recoveries: Vec<Recovery>,
+    /// The processes that exited unasked or panicked, each with the last lines of its log.
+    pub deaths: Vec<String>,
+    /// The final state, if it could be read.
+    pub books: Option<Books>,
 }

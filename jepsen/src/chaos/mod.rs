@@ -1,32 +1,25 @@
-//! Chaos tests on real processes: three servers and two edges under HTTP load, with seeded faults.
-//! The verdict depends only on what clients were told and on the final state of the cluster.
+//! The chaos runner: real nodes and edges under load and faults, judged by an independent checker.
 //!
-//! [`plan`] chooses the faults, [`history`] and [`evidence`] record what happened, and [`checker`]
-//! decides whether the promises held. These four use no product code. [`workload`] defines the
-//! customers. The modules that drive the processes need the `chaos` feature. Start with
-//! `docs/internals/testing.md`, then read `plan.rs`.
-//!
-//! `campaign` is a second runner, for long runs in which faults of many kinds overlap.
+//! A [`schedule`] says which faults happen when. A [`campaign`] draws its schedule from a seed, and
+//! each of the [`scenarios`] has a fixed one. [`run`] plays it: `faults` injects the faults into
+//! the processes of `testbed`, while `load` sends requests and `administrator` changes the
+//! [`catalog`]. All of them record [`evidence`], which the [`checker`] judges at the end.
+//! `docs/internals/testing.md` describes the faults and the promises.
 
-#[cfg(feature = "chaos")]
+mod administrator;
+mod books;
 pub mod campaign;
-#[cfg(feature = "chaos")]
-pub mod changes;
+pub mod catalog;
 pub mod checker;
-#[cfg(feature = "chaos")]
-pub mod clients;
-#[cfg(feature = "chaos")]
-pub mod cluster;
 pub mod evidence;
-pub mod history;
-pub mod kept;
-#[cfg(feature = "chaos")]
-pub mod nemesis;
-pub mod plan;
-#[cfg(feature = "chaos")]
+mod faults;
+mod http;
+mod load;
+mod random;
+mod recovery;
+mod report;
 pub mod run;
-#[cfg(feature = "chaos")]
+pub mod saved;
 pub mod scenarios;
-#[cfg(feature = "chaos")]
-pub mod strangers;
-pub mod workload;
+pub mod schedule;
+mod testbed;

@@ -1,336 +1,261 @@
-//! The chaos scenarios: a seeded fault plan, repeated takeovers, cut links, an isolated follower
-//! that rejoins, and a run without faults. Rolling restarts and long outages are in submodules.
-//!
-//! A scenario decides what happens between the start and the end of a run (`run.rs`), and can add
-//! its own findings to the verdict.
+//! The scenarios: fixed schedules, each with the requirements that it is judged by in addition.
 
-mod outage;
-mod partial_partition;
-mod replace;
-mod restart;
-mod upgrade;
-
-pub use outage::outage;
-pub use partial_partition::partial_partition;
-pub use replace::replace;
-pub use restart::restart;
-pub use upgrade::upgrade;
-
-use super::checker::Finding;
-use super::checker::cut::{Cut, held_while_cut};
-use super::checker::usable::used_before_refused;
-use super::clients::{AskingAside, Caller, Load};
-use super::cluster::until;
-use super::evidence::Recovery;
-use super::nemesis::{PROBE_CUSTOMERS, service};
-use super::plan::{EDGES, Plan, Target, Way};
-use super::run::{Options, Run, Verdict};
-use std::sync::Arc;
+use super::catalog::{CONTESTED, DAILY, HELD, HOT, KEYLESS, SLOW};
+use super::evidence::{Requirement, Timed};
+use super::random::Random;
+use super::schedule::{Crowd, EDGES, Episode, Fault, Schedule, Step, Target, Watch};
 use std::time::Duration;
-use tollgate::output::Failure;
 
-/// Fresh customers of the probe of a takeover. That all of them miss the slots of one of three nodes happens once in
-/// 16,000 takeovers.
-const TAKEOVER_CUSTOMERS: usize = 24;
+/// How long after the nodes' start their clocks reach midnight.
+pub(super) const TO_MIDNIGHT: Duration = Duration::from_secs(25);
 
-/// Longest median time of a takeover, in microseconds.
-const TAKEOVER_MEDIAN_US_MAX: u64 = 1_000_000;
+/// The time under load in which the edges learn the demand of the hot customer.
+pub(super) const WARM_UP_MS: u64 = 8_000;
 
-/// Longest time of a takeover, in microseconds.
-const TAKEOVER_WORST_US_MAX: u64 = 2_000_000;
+/// How long a link or a node is cut off.
+const CUT_MS: u64 = 3_000;
 
-/// Time under load in which the edges learn what demand the hot customer has.
-const WARM_UP: Duration = Duration::from_secs(8);
+/// Clients that ask for several times the rate of their customer. A few would only be slowed down,
+/// each waiting for its unit, and never be refused.
+const CONTESTING: Crowd = Crowd::of(CONTESTED, 64, 100);
 
-/// Time under load between two takeovers.
-const BETWEEN_TAKEOVERS: Duration = Duration::from_secs(2);
+const FOLLOWER: Target = Target::Follower(0);
 
-/// How long links are cut, or a node is.
-const CUT: Duration = Duration::from_secs(3);
-
-/// Connections to each edge that contest a rate, and their pause: together they ask for several times as much. A few would
-/// only be slowed down, each waiting for its unit, and never be refused.
-const PACED_PER_EDGE: usize = 64;
-const PACED_PAUSE: Duration = Duration::from_millis(100);
-
-/// Connections to each edge that use up a day's quota, and their pause between an answer and the next question.
-const DAILY_PER_EDGE: usize = 1;
-const DAILY_PAUSE: Duration = Duration::from_millis(4);
-
-/// Plays the plan of a seed.
-///
-/// # Errors
-/// [`Failure`] when the run cannot be judged.
-pub async fn full(mut options: Options, plan: &Plan) -> Result<Verdict, Failure> {
-    // Two probes a round, and one before and after.
-    options.fresh = (2 * plan.rounds.len() + 2) * PROBE_CUSTOMERS;
-    let mut run = Run::start(options).await?;
-    let (daily, nobody) = (run.recorder.workload.apart.daily, |_| Caller::default());
-    let daily = Load::of(&run.recorder, daily, DAILY_PER_EDGE, DAILY_PAUSE, nobody);
-    run.loads.extend([contesting(&run), daily]);
-    run.nemesis.play(&mut run.cluster, plan).await?;
-    run.past_midnight().await;
-    run.finish(Vec::new(), plan.kills()).await
+/// A fault that begins its episode.
+fn step(fault: Fault, lasts_ms: u64, watch: Watch) -> Step {
+    Step {
+        fault,
+        after_ms: 0,
+        lasts_ms,
+        watch,
+    }
 }
 
-/// Kills the leader, then an issuer, each `rounds` times, and measures how long leases stay away.
-///
-/// # Errors
-/// [`Failure`] when the run cannot be judged.
-pub async fn takeover(mut options: Options, rounds: u64) -> Result<Verdict, Failure> {
-    let probes = 2 * usize::try_from(rounds).unwrap_or(0) + 1;
-    options.fresh = probes * (TAKEOVER_CUSTOMERS + PROBE_CUSTOMERS) + PROBE_CUSTOMERS;
-    let mut run = Run::start(options).await?;
-    tokio::time::sleep(WARM_UP).await;
-    let mut findings = Vec::new();
-    for (role, promise) in [
-        (
-            Target::Leader,
-            "the leader's death: first leases from the new issuer, median <= 1 s, worst <= 2 s",
-        ),
-        (
-            Target::Issuer,
-            "an issuer's death: first leases from the new issuer, median <= 1 s, worst <= 2 s",
-        ),
-    ] {
-        let mut finding = Finding::new(promise);
-        let mut times = Vec::new();
-        for round in 1..=rounds {
-            match take_over(&mut run, role, round).await? {
-                Some(took) => times.push(took),
-                None => finding.violation(format!("round {round}: no lease at all")),
-            }
-        }
-        judge_takeovers(&mut finding, times);
-        findings.push(finding);
+/// Cuts a node off from the other nodes. Edges still reach it.
+fn isolate(target: Target) -> Fault {
+    Fault::Partition {
+        target,
+        from_edges: false,
     }
-    let hot = hot(&run);
-    let mut verdict = run.finish(vec![hot], 2 * rounds).await?;
-    verdict.add(findings);
-    Ok(verdict)
 }
 
-async fn take_over(run: &mut Run, role: Target, round: u64) -> Result<Option<u64>, Failure> {
-    tokio::time::sleep(BETWEEN_TAKEOVERS).await;
-    let standing = run.all_owned().await?;
-    let node = run.nemesis.find(&run.cluster, role).await?;
-    let slots = standing.slots.get(&node).copied().unwrap_or(0);
-    if slots == 0 {
-        return Err(Failure::failed(format!(
-            "node {node} issues no slot: nothing to take over"
-        )));
-    }
-    run.cluster.kill_node(node)?;
-    match role {
-        Target::Leader => run.nemesis.kills.leader += 1,
-        _ => run.nemesis.kills.follower += 1,
-    }
-    let from_us = run
-        .nemesis
-        .did(format!("kill -9 of the {role}, node-{node}, {slots} slots"));
-    let edges = run.cluster.running_edges();
-    let probe = run.nemesis.probe(&edges, TAKEOVER_CUSTOMERS);
-    let served = probe.await.map_err(Failure::failed)?;
-    let took = served.map(|served| served.saturating_sub(from_us));
-    run.nemesis.did(match took {
-        Some(took) => format!("leases of all slots again after {} ms", took / 1_000),
-        None => "no leases of all slots until the runner gave up".to_owned(),
-    });
-    let recovery = |from: String, from_us, took_us| Recovery {
-        round,
-        from,
-        from_us,
-        majority_lost: false,
-        took_us,
-    };
-    run.nemesis
-        .recoveries
-        .push(recovery(format!("the kill of node-{node}"), from_us, took));
-    run.cluster.start_node(node)?;
-    let from_us = run.nemesis.did(format!("node-{node} started"));
-    // It issues nothing until another node dies: slots are not moved without need. But it must vote and apply again.
-    until("the restarted node has caught up", || async {
-        let leader = run.cluster.leader().await?;
-        let returned = run.cluster.standing(node).await?;
-        (returned.ledger_index >= leader.ledger_index).then_some(())
-    })
-    .await?;
-    let subjects = run.nemesis.fresh(PROBE_CUSTOMERS);
-    let back = service(Arc::clone(&run.recorder), edges, subjects).await;
-    let took_us = back.map(|back| back.saturating_sub(from_us));
-    run.nemesis.recoveries.push(recovery(
-        format!("the start of node-{node}"),
-        from_us,
-        took_us,
-    ));
-    run.cluster.must_run()?;
-    Ok(took)
+/// Cuts an edge off from all nodes.
+fn cut_off(edge: u64) -> Step {
+    step(isolate(Target::Edge(edge)), CUT_MS, Watch::Repair)
 }
 
-fn judge_takeovers(finding: &mut Finding, mut times: Vec<u64>) {
-    times.sort_unstable();
-    let (Some(median), Some(worst)) = (times.get(times.len() / 2), times.last()) else {
-        finding.measured = "none was measured".to_owned();
-        return;
-    };
-    if *median > TAKEOVER_MEDIAN_US_MAX {
-        finding.violation(format!("the median is {} ms", median / 1_000));
-    }
-    if *worst > TAKEOVER_WORST_US_MAX {
-        finding.violation(format!("the worst is {} ms", worst / 1_000));
-    }
-    finding.measured = format!(
-        "{} kills: median {} ms, worst {} ms, until fresh customers of all slots were admitted at both edges",
-        times.len(),
-        median / 1_000,
-        worst / 1_000
-    );
-}
-
-/// Cuts all links between edges and nodes for three seconds, `rounds` times.
-///
-/// # Errors
-/// [`Failure`] when the run cannot be judged.
-pub async fn cut(mut options: Options, rounds: u64) -> Result<Verdict, Failure> {
-    let probes = usize::try_from(rounds).unwrap_or(0) + 2;
-    options.fresh = probes * PROBE_CUSTOMERS;
-    let mut run = Run::start(options).await?;
-    let asking = AskingAside::start(&run.recorder);
-    let mut cuts = Vec::new();
-    for round in 1..=rounds {
-        tokio::time::sleep(WARM_UP).await;
-        for edge in 1..=EDGES {
-            run.cluster.cut_edge(edge, None, Way::Both);
-        }
-        let cut_us = run
-            .nemesis
-            .did("all links between edges and nodes are cut".to_owned());
-        tokio::time::sleep(CUT).await;
-        cuts.push(Cut {
-            from_us: cut_us,
-            to_us: run.recorder.now_us(),
-        });
-        run.cluster.heal();
-        let from_us = run.nemesis.did("healed".to_owned());
-        let edges = run.cluster.running_edges();
-        let probe = run.nemesis.probe(&edges, PROBE_CUSTOMERS);
-        let served = probe.await.map_err(Failure::failed)?;
-        let took_us = served.map(|served| served.saturating_sub(from_us));
-        let from = "the healing".to_owned();
-        run.nemesis.did(format!(
-            "fresh customers {} ms after it",
-            took_us.unwrap_or(0) / 1_000
-        ));
-        let recovery = Recovery {
-            round,
-            from,
-            from_us,
-            majority_lost: false,
-            took_us,
+impl Schedule {
+    /// Three nodes under the mixed load and that of the hot customer, without any fault.
+    fn scenario(requirements: &[Requirement]) -> Self {
+        let mixed = Crowd {
+            customer: None,
+            ..Crowd::of(HOT, 6, 4)
         };
-        run.nemesis.recoveries.push(recovery);
-        run.cluster.must_run()?;
-    }
-    let asides = asking.stop().await;
-    let hot = hot(&run);
-    let recorder = Arc::clone(&run.recorder);
-    let mut verdict = run.finish(vec![hot], 0).await?;
-    let edges = u32::try_from(EDGES).unwrap_or(u32::MAX);
-    let held = held_while_cut(&recorder.history(), &asides, hot, &cuts, edges);
-    verdict.add(vec![held]);
-    Ok(verdict)
-}
-
-/// Cuts a follower from the other nodes for three seconds, `rounds` times, and lets it return.
-///
-/// # Errors
-/// [`Failure`] when the run cannot be judged.
-pub async fn rejoin(mut options: Options, rounds: u64) -> Result<Verdict, Failure> {
-    let probes = usize::try_from(rounds).unwrap_or(0) + 2;
-    options.fresh = probes * PROBE_CUSTOMERS;
-    let mut run = Run::start(options).await?;
-    let mut finding = Finding::new("an isolated follower that returns deposes nobody");
-    for round in 1..=rounds {
-        let before = run.all_owned().await?;
-        let node = run.nemesis.find(&run.cluster, Target::Follower).await?;
-        run.cluster.isolate(node);
-        run.nemesis.did(format!(
-            "node-{node} is cut from the others; node-{} leads in term {}",
-            before.node, before.term
-        ));
-        tokio::time::sleep(CUT).await;
-        run.cluster.heal();
-        let from_us = run.nemesis.did("healed".to_owned());
-        let (leader, returned) = until("the follower has caught up", || async {
-            let leader = run.cluster.leader().await?;
-            let returned = run.cluster.standing(node).await?;
-            let follows = returned.leader == Some(leader.node);
-            (follows && returned.ledger_index >= leader.ledger_index).then_some((leader, returned))
-        })
-        .await?;
-        let took_us = run.recorder.now_us().saturating_sub(from_us);
-        run.nemesis.did(format!(
-            "node-{node} has caught up after {} ms; node-{} leads in term {}",
-            took_us / 1_000,
-            leader.node,
-            leader.term
-        ));
-        if (leader.node, leader.term, returned.term) != (before.node, before.term, before.term) {
-            finding.violation(format!(
-                "round {round}: node {} led in term {}; after the return of node {node} node {} leads in term {}",
-                before.node, before.term, leader.node, leader.term
-            ));
+        Self {
+            is_scenario: true,
+            nodes: 3,
+            duration: Duration::ZERO,
+            crowds: vec![mixed, Crowd::of(HOT, 2, 4)],
+            episodes: Vec::new(),
+            requirements: [requirements, &[Requirement::Promptness]].concat(),
         }
-        let from = format!("the return of node-{node}");
-        let took_us = Some(took_us);
-        let recovery = Recovery {
-            round,
-            from,
-            from_us,
-            majority_lost: false,
-            took_us,
-        };
-        run.nemesis.recoveries.push(recovery);
-        run.cluster.must_run()?;
     }
-    finding.measured = format!("{rounds} returns");
-    let mut verdict = run.finish(Vec::new(), 0).await?;
-    verdict.add(vec![finding]);
-    Ok(verdict)
+
+    /// Adds an episode that begins after `calm_ms` without a fault, `rounds` times.
+    fn repeat(mut self, rounds: u64, calm_ms: u64, steps: &[Step]) -> Self {
+        self.episodes.extend((0..rounds).map(|_| Episode {
+            at_s: 0,
+            calm_ms,
+            is_hurried: false,
+            steps: steps.to_vec(),
+        }));
+        self
+    }
+
+    /// Adds one episode after the warm-up.
+    fn then(self, steps: &[Step]) -> Self {
+        self.repeat(1, WARM_UP_MS, steps)
+    }
 }
 
-/// Lets clients use up quotas at both edges while nothing is wrong.
-///
-/// # Errors
-/// [`Failure`] when the run cannot be judged.
-pub async fn healthy(mut options: Options, time: Duration) -> Result<Verdict, Failure> {
-    options.fresh = 2 * PROBE_CUSTOMERS;
-    let run = Run::start(options).await?;
-    tokio::time::sleep(time).await;
-    let (hot, raised) = (hot(&run), raised(&run));
-    let recorder = Arc::clone(&run.recorder);
-    let mut verdict = run.finish(vec![hot], 0).await?;
-    let workload = &recorder.workload;
-    let (subjects, accounts) = (workload.subjects(), &workload.accounts);
-    let used = used_before_refused(&subjects, accounts, &raised, &recorder.history());
-    verdict.add(vec![used]);
-    Ok(verdict)
+fn held(customer: &str) -> Requirement {
+    Requirement::HeldUnitsServe(customer.to_owned())
 }
 
-/// Clients of one customer that want more than it may have.
-fn contesting(run: &Run) -> Load {
-    let (paced, nobody) = (run.recorder.workload.apart.paced, |_| Caller::default());
-    Load::of(&run.recorder, paced, PACED_PER_EDGE, PACED_PAUSE, nobody)
+/// Quotas are used up at both edges while nothing is wrong.
+#[must_use]
+pub fn healthy(duration: Duration) -> Schedule {
+    Schedule {
+        duration,
+        ..Schedule::scenario(&[Requirement::QuotasAreUsable, held(HOT)])
+    }
 }
 
-fn hot(run: &Run) -> u32 {
-    u32::try_from(run.recorder.workload.hot).unwrap_or(u32::MAX)
+/// The leader is killed `rounds` times, and then an issuer.
+#[must_use]
+pub fn takeover(rounds: u64) -> Schedule {
+    let kill = |target, what| [step(Fault::Kill(target), 0, Watch::Takeover(what))];
+    let mut schedule = Schedule::scenario(&[held(HOT)])
+        .repeat(rounds, 2_000, &kill(Target::Leader, Timed::LeaderTakeover))
+        .repeat(rounds, 2_000, &kill(Target::Issuer, Timed::IssuerTakeover));
+    if let Some(first) = schedule.episodes.first_mut() {
+        first.calm_ms += WARM_UP_MS;
+    }
+    schedule
 }
 
-/// Accounts whose limit grows.
-fn raised(run: &Run) -> Vec<u32> {
-    let raised = run.recorder.workload.raised.iter();
-    raised
-        .filter_map(|account| u32::try_from(*account).ok())
-        .collect()
+/// All links between edges and nodes are cut, `rounds` times.
+#[must_use]
+pub fn cut(rounds: u64) -> Schedule {
+    let mut schedule = Schedule::scenario(&[Requirement::CutsGoUnnoticed, held(HOT)]);
+    schedule.crowds.push(Crowd::of(KEYLESS, 1, 3));
+    schedule.repeat(rounds, WARM_UP_MS, &[1, EDGES].map(cut_off))
+}
+
+/// A follower is cut off from the other nodes and returns, `rounds` times.
+#[must_use]
+pub fn rejoin(rounds: u64) -> Schedule {
+    let steps = [step(isolate(FOLLOWER), CUT_MS, Watch::Rejoin)];
+    Schedule::scenario(&[Requirement::LeaderStays]).repeat(rounds, 0, &steps)
+}
+
+/// One of five nodes is dead, and the leader reaches only one follower. The three followers can
+/// elect a leader only if the old one stops sending heartbeats to the one that it reaches.
+#[must_use]
+pub fn partial_partition() -> Schedule {
+    let mut partial = step(Fault::Partial(Target::Leader), 0, Watch::Election);
+    partial.after_ms = 3_000;
+    let dead = step(Fault::Kill(FOLLOWER), 10_000, Watch::Nothing);
+    Schedule {
+        nodes: 5,
+        ..Schedule::scenario(&[]).then(&[dead, partial])
+    }
+}
+
+/// A new node replaces a follower. The edges keep running, and their files never name it.
+#[must_use]
+pub fn replace() -> Schedule {
+    let steps = [step(Fault::Membership(FOLLOWER), 0, Watch::Repair)];
+    Schedule::scenario(&[Requirement::NothingFails, held(HOT)]).then(&steps)
+}
+
+/// Each node in turn is shut down gracefully and started again, `rounds` times.
+#[must_use]
+pub fn restart(rounds: u64) -> Schedule {
+    let mut schedule = Schedule::scenario(&[
+        Requirement::NothingFails,
+        Requirement::NewUsersPass,
+        Requirement::QuotasAreUsable,
+        Requirement::RateIsUsed,
+        held(HOT),
+    ]);
+    // More than 10,000 users of one customer would share a bucket, so longer runs send them slower.
+    let new_users = Crowd::of(SLOW, 1, rounds.max(1).saturating_mul(15));
+    schedule.crowds.extend([CONTESTING, new_users]);
+    schedule.then(&[step(Fault::Restart { rounds }, 0, Watch::Nothing)])
+}
+
+/// The nodes move to the newer binary one at a time, and the cluster version is raised. The edges
+/// keep the older binary.
+#[must_use]
+pub fn upgrade() -> Schedule {
+    let steps = [step(Fault::UpgradeNodes, 0, Watch::Nothing)];
+    Schedule::scenario(&[Requirement::NothingFails, held(HOT)]).then(&steps)
+}
+
+/// All nodes are down until the edges have been full of callers for `seconds`.
+#[must_use]
+pub fn outage(seconds: u64) -> Schedule {
+    let steps = [step(
+        Fault::Outage,
+        seconds.saturating_mul(1_000),
+        Watch::Repair,
+    )];
+    let requirements = [
+        Requirement::MemoryIsBounded,
+        Requirement::UnknownKeysFail,
+        held(HELD),
+    ];
+    Schedule::scenario(&requirements).repeat(1, 0, &steps)
+}
+
+/// Short kills and cuts that follow each other quickly, until `kills` processes have been killed.
+#[must_use]
+pub fn kills_and_cuts(seed: u64, kills: u64) -> Schedule {
+    let mut schedule = Schedule::scenario(&[Requirement::CrossesMidnight]);
+    schedule.crowds.extend([CONTESTING, Crowd::of(DAILY, 1, 5)]);
+    schedule.duration = TO_MIDNIGHT + Duration::from_secs(3);
+    let (mut random, mut deck, mut planned) = (Random::new(seed, 1), Vec::new(), 0);
+    while planned < kills {
+        // Kinds are dealt from a deck, so that a run of its length meets each.
+        if deck.is_empty() {
+            deck = vec![0, 0, 0, 1, 1, 2, 2, 3, 3, 4, 5, 6, 7, 8, 9, 10];
+        }
+        let mut steps = round(deck.remove(random.index(deck.len())), &mut random);
+        planned += steps.iter().map(|step| step.fault.kills()).sum::<u64>();
+        // A third of the rounds has clear links. Otherwise the recovery has bad ones too.
+        if random.index(3) > 0 {
+            let lossy = Fault::LossyEdges {
+                percent: random.pick(&[1, 2, 5]),
+                delay_ms: random.between(1, 20),
+            };
+            steps.push(step(lossy, steps[0].lasts_ms + 1_500, Watch::Nothing));
+        }
+        schedule = schedule.repeat(1, random.between(200, 1_500), &steps);
+    }
+    for episode in &mut schedule.episodes {
+        episode.is_hurried = true;
+    }
+    schedule
+}
+
+fn round(kind: u8, random: &mut Random) -> Vec<Step> {
+    use Target::{Issuer, Leader};
+    let (edge, takeover) = (random.between(1, EDGES), Watch::Takeover(Timed::Service));
+    let (lasts_ms, stagger_ms) = (random.between(50, 1_500), random.between(0, 200));
+    // Each process is killed and started a little after the one before, and all are down together.
+    let kill = |victims: &[(Target, Watch)]| {
+        let lasts_ms = lasts_ms + stagger_ms * (victims.len() as u64 - 1);
+        let kill = |(&(target, watch), number): (_, u64)| Step {
+            after_ms: number * stagger_ms,
+            ..step(Fault::Kill(target), lasts_ms, watch)
+        };
+        victims.iter().zip(0..).map(kill).collect()
+    };
+    match kind {
+        0 => kill(&[(Leader, takeover)]),
+        1 => kill(&[(Issuer, takeover)]),
+        2 => kill(&[(FOLLOWER, takeover)]),
+        3 => kill(&[(Target::Edge(edge), Watch::Repair)]),
+        4 => kill(&[(Leader, takeover), (Target::Edge(edge), Watch::Repair)]),
+        // Service is timed from the start that restores the majority.
+        5 => kill(&[(Leader, Watch::Repair), (FOLLOWER, Watch::Nothing)]),
+        6 => kill(&[
+            (FOLLOWER, Watch::Nothing),
+            (FOLLOWER, Watch::Repair),
+            (Leader, Watch::Nothing),
+        ]),
+        7 => {
+            let again_ms = random.between(20, 600);
+            vec![step(
+                Fault::KillLeaderTwice { again_ms },
+                lasts_ms / 3,
+                takeover,
+            )]
+        }
+        8 => vec![cut_off(edge)],
+        9 => {
+            let (node, can_send) = (random.between(1, 3), random.pick(&[false, true]));
+            let fault = Fault::OneLink {
+                edge,
+                node,
+                can_send,
+            };
+            vec![step(fault, 500 + lasts_ms, Watch::Repair)]
+        }
+        _ => {
+            let target = random.pick(&[Leader, FOLLOWER, Issuer]);
+            vec![step(isolate(target), 2 * lasts_ms, takeover)]
+        }
+    }
 }

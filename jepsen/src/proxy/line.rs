@@ -55,8 +55,6 @@ impl Chance {
 /// What one direction of a link does to its datagrams. The default does nothing to them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Faults {
-    /// Nothing passes, and what is under way is lost too.
-    pub cut: bool,
     /// How often a datagram is lost.
     pub loss: Chance,
     /// How often a datagram comes twice; the second one has a jitter of its own.
@@ -81,7 +79,7 @@ pub struct Counts {
     pub forwarded: u64,
     /// Dropped by chance.
     pub lost: u64,
-    /// Dropped because the direction was cut, or the client was cut off.
+    /// Dropped because the client was cut off.
     pub cut: u64,
     /// Dropped because [`QUEUE_DATAGRAMS_MAX`] were under way.
     pub overflowed: u64,
@@ -135,10 +133,6 @@ impl Line {
         self.faults = faults;
     }
 
-    pub(super) fn faults(&self) -> Faults {
-        self.faults
-    }
-
     pub(super) fn counts(&self) -> Counts {
         self.counts
     }
@@ -153,10 +147,6 @@ impl Line {
         let fate = Fate::of(self.seed, self.number, &self.faults);
         self.number += 1;
         self.counts.arrived += 1;
-        if self.faults.cut {
-            self.counts.cut += 1;
-            return;
-        }
         if fate.lost {
             self.counts.lost += 1;
             return;
@@ -212,20 +202,17 @@ impl Line {
         self.queue.keys().next().map(|(due, _)| *due)
     }
 
-    /// The next datagram that is due by `now`, to be sent; none while the direction is cut, which drops them.
+    /// The next datagram that is due by `now`, to be sent.
     pub(super) fn depart(&mut self, now: Instant) -> Option<Datagram> {
-        while self.next_due().is_some_and(|due| due <= now) {
-            let (place, datagram) = self.queue.pop_first()?;
-            if self.held.get(&datagram.client) == Some(&place) {
-                self.held.remove(&datagram.client);
-            }
-            if self.faults.cut {
-                self.counts.cut += 1;
-                continue;
-            }
-            return Some(datagram);
+        let next = self
+            .queue
+            .first_entry()
+            .filter(|next| next.key().0 <= now)?;
+        let (place, datagram) = next.remove_entry();
+        if self.held.get(&datagram.client) == Some(&place) {
+            self.held.remove(&datagram.client);
         }
-        None
+        Some(datagram)
     }
 
     /// Says that a datagram which departed was sent.
@@ -480,25 +467,6 @@ mod tests {
         arrive(&mut line, now, 1, b"b");
         assert_eq!(departed(&mut line, now), b"aabb");
         assert_eq!(line.counts().duplicated, 2);
-        assert_balanced(&line);
-    }
-
-    #[test]
-    fn a_cut_also_loses_what_is_under_way() {
-        let now = Instant::now();
-        let slow = Faults {
-            delay: 20 * MS,
-            ..Faults::default()
-        };
-        let mut line = line(1, slow);
-        arrive(&mut line, now, 1, b"a");
-        line.set(Faults { cut: true, ..slow });
-        arrive(&mut line, now, 1, b"b");
-        assert_eq!(departed(&mut line, now + 20 * MS), b"");
-        assert_eq!(line.counts().cut, 2);
-        line.set(slow);
-        arrive(&mut line, now + 20 * MS, 1, b"c");
-        assert_eq!(departed(&mut line, now + 40 * MS), b"c");
         assert_balanced(&line);
     }
 

@@ -141,32 +141,17 @@ async fn a_delayed_datagram_comes() {
     assert!(sent.elapsed() >= slow.delay);
 }
 
-#[tokio::test]
-async fn a_cut_passes_nothing_and_healing_passes_the_next() {
-    let Setting {
-        client,
-        target,
-        proxy,
-    } = setting(1).await;
-    client.send(b"before").await.unwrap();
-    let (before, from) = next(&target).await;
-    assert_eq!(before, b"before");
-
-    proxy.cut_both();
-    for _ in 0..10 {
-        client.send(b"cut").await.unwrap();
-        target.send_to(b"cut", from).await.unwrap();
+/// Drops the datagrams of a client, and returns the counter of these rules.
+fn block(proxy: &Proxy, client: &UdpSocket, directions: &[Direction]) -> Arc<AtomicU64> {
+    let dropped = Arc::default();
+    for direction in directions {
+        proxy.block(Block {
+            client: client.local_addr().unwrap(),
+            direction: *direction,
+            dropped: Arc::clone(&dropped),
+        });
     }
-    until("all are cut", || {
-        DIRECTIONS.iter().all(|way| proxy.counts(*way).cut == 10)
-    })
-    .await;
-
-    proxy.heal();
-    client.send(b"after").await.unwrap();
-    assert_eq!(next(&target).await, (b"after".to_vec(), from));
-    target.send_to(b"answer", from).await.unwrap();
-    assert_eq!(next(&client).await, (b"answer".to_vec(), proxy.address()));
+    dropped
 }
 
 #[tokio::test]
@@ -176,7 +161,7 @@ async fn a_one_way_cut_passes_the_other_way() {
         target,
         proxy,
     } = setting(1).await;
-    proxy.cut(Direction::Back);
+    let cut = block(&proxy, &client, &[Direction::Back]);
     client.send(b"request").await.unwrap();
     let (request, from) = next(&target).await;
     assert_eq!(request, b"request");
@@ -185,26 +170,12 @@ async fn a_one_way_cut_passes_the_other_way() {
         proxy.counts(Direction::Back).cut == 1
     })
     .await;
-    assert!(!proxy.faults(Direction::Out).cut);
+    assert_eq!(cut.load(Ordering::Relaxed), 1);
 
-    proxy.heal();
+    proxy.unblock(&cut);
     target.send_to(b"answer", from).await.unwrap();
     assert_eq!(next(&client).await.0, b"answer");
     assert_eq!(proxy.counts(Direction::Back).forwarded, 1);
-}
-
-#[tokio::test]
-async fn healing_leaves_the_other_faults() {
-    let Setting { proxy, .. } = setting(1).await;
-    let loss = Faults {
-        loss: Chance::percent(5),
-        ..Faults::default()
-    };
-    proxy.set(Direction::Back, loss);
-    proxy.cut(Direction::Back);
-    assert_eq!(proxy.faults(Direction::Back), Faults { cut: true, ..loss });
-    proxy.heal();
-    assert_eq!(proxy.faults(Direction::Back), loss);
 }
 
 #[tokio::test]
@@ -236,7 +207,7 @@ async fn one_client_is_cut_off_both_ways_and_another_is_not() {
     let other = client_of(&proxy).await;
     client.send(b"a").await.unwrap();
     let way = next(&target).await.1;
-    proxy.cut_off(client.local_addr().unwrap());
+    let cut = block(&proxy, &client, &DIRECTIONS);
     client.send(b"dropped").await.unwrap();
     target.send_to(b"dropped", way).await.unwrap();
     other.send(b"b").await.unwrap();
@@ -245,7 +216,7 @@ async fn one_client_is_cut_off_both_ways_and_another_is_not() {
         proxy.counts(Direction::Out).cut == 1 && proxy.counts(Direction::Back).cut == 1
     })
     .await;
-    proxy.heal();
+    proxy.unblock(&cut);
     client.send(b"c").await.unwrap();
     assert_eq!(next(&target).await.0, b"c");
     target.send_to(b"d", way).await.unwrap();

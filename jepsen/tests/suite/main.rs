@@ -3,9 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 #[cfg(feature = "chaos")]
-mod campaign_checker;
+mod chaos_checker;
 #[cfg(feature = "chaos")]
-mod campaign_schedule;
-mod chaos_kept;
+mod chaos_schedule;
 mod sim;
 mod sim_planted;

@@ -1,14 +1,15 @@
 //! Runs the binary as a command or a long-lived process, and speaks minimal HTTP to it.
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::fmt;
 use std::fs::File;
 use std::io::{Read, Seek, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::path::Path;
+use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
+use tollgate::harness::process;
 
 /// The binary under test.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_tollgate-under-test");
@@ -122,12 +123,8 @@ pub(crate) fn run_unheard(dir: &Path, words: &[&str]) -> Said {
     Said(child.unwrap().wait_with_output().unwrap())
 }
 
-/// A server or an edge.
-pub(crate) struct Process {
-    name: String,
-    log: PathBuf,
-    child: Child,
-}
+/// A server or an edge. Whatever goes wrong with it fails the test.
+pub(crate) struct Process(process::Process);
 
 impl Process {
     /// Starts it; what it prints goes to a file beside its configuration.
@@ -143,81 +140,58 @@ impl Process {
     /// Starts any program in `dir`. Its output goes to the file `{name}.log` there.
     pub(crate) fn spawn(dir: &Path, name: &str, program: &mut Command) -> Self {
         let log = dir.join(format!("{name}.log"));
-        let out = File::create(&log).unwrap();
-        let child = program
-            .current_dir(dir)
-            .env_remove("TOLLGATE_LOG")
-            .stdin(Stdio::null())
-            .stdout(out.try_clone().unwrap())
-            .stderr(out)
-            .spawn()
-            .unwrap();
-        let name = name.to_owned();
-        Self { name, log, child }
+        File::create(&log).unwrap();
+        program.current_dir(dir).env_remove("TOLLGATE_LOG");
+        Self(process::Process::start(name, program, &log, None).unwrap())
     }
 
     /// Fails if it has ended.
     pub(crate) fn must_run(&mut self) {
-        if let Some(status) = self.child.try_wait().unwrap() {
-            panic!("{} ended with {status}: {}", self.name, self.said());
-        }
+        self.0.must_run().unwrap();
     }
 
     pub(crate) fn has_ended(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_some()
+        self.0.exit_status().is_some()
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.0.pid()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        self.0.signal(signal).unwrap();
     }
 
     /// Asks it to end; fails unless it does, cleanly.
-    pub(crate) fn stop(self) {
-        self.signal(Signal::TERM);
-        self.must_end_cleanly();
+    pub(crate) fn stop(mut self) {
+        self.0.stop(DEADLINE).unwrap();
     }
 
     /// Sends SIGTERM if it still runs, and waits until it has ended.
     pub(crate) fn terminate(&mut self) {
-        if self.child.try_wait().unwrap().is_none() {
+        if !self.has_ended() {
             self.signal(Signal::TERM);
-            until(&format!("the end of {}", self.name), || {
-                self.child.try_wait().unwrap()
-            });
+            let what = format!("the end of {}", self.0.name);
+            until(&what, || self.0.exit_status());
         }
     }
 
     /// Waits until it has ended, and fails unless its exit code is 0.
     pub(crate) fn must_end_cleanly(mut self) {
-        let status = until(&format!("the end of {}", self.name), || {
-            self.child.try_wait().unwrap()
-        });
-        assert!(
-            status.success(),
-            "{} ended with {status}: {}",
-            self.name,
-            self.said()
-        );
+        self.0.finish(DEADLINE, |_| ()).unwrap();
     }
 
     /// All that it has printed.
     pub(crate) fn said(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
+        std::fs::read_to_string(&self.0.log).unwrap_or_default()
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("--- the output of {}\n{}", self.name, self.said());
+            eprintln!("--- the output of {}\n{}", self.0.name, self.said());
         }
-        // Where it has ended already, there is nothing to do.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -36,20 +36,21 @@ const KINDS: [&str; 4] = ["plans", "customers", "licenses", "keys"];
 /// The delay before a failed request is repeated.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A test key. Its secret exists only in this process's memory.
+/// A key of the run. Its secret exists only in this process's memory.
 #[derive(Clone)]
-pub(super) struct TestKey {
-    pub(super) id: String,
-    pub(super) credential: Arc<str>,
+pub(crate) struct Key {
+    pub(crate) id: String,
+    pub(crate) credential: Arc<str>,
     /// The index of its customer.
-    pub(super) customer: usize,
+    pub(crate) customer: usize,
 }
 
 /// A customer. Its one license has the same id.
-pub(super) struct Customer {
-    pub(super) id: String,
-    pub(super) quota: u64,
-    pub(super) key: TestKey,
+pub(crate) struct Customer {
+    pub(crate) id: String,
+    /// The highest quota that it has during the run.
+    pub(crate) quota: u64,
+    pub(crate) key: Key,
 }
 
 /// The records of a run, and the client that creates them.
@@ -122,11 +123,11 @@ pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
     }
 }
 
-fn generate_key(customer: usize, customer_id: &str) -> Result<TestKey, Failure> {
+fn generate_key(customer: usize, customer_id: &str) -> Result<Key, Failure> {
     let mut random = [0; RANDOM_BYTES];
     getrandom::fill(&mut random).map_err(Failure::failed)?;
     let composed = credential::compose(Environment::Test, Slot::of(customer_id), &random);
-    Ok(TestKey {
+    Ok(Key {
         id: composed.key.to_string(),
         credential: composed.text.into(),
         customer,
@@ -183,17 +184,17 @@ impl TestCatalog {
     }
 
     /// Generates another key, for the ample customer whose turn it is in this round.
-    pub(super) fn extra_key(&self, round: usize) -> Result<TestKey, Failure> {
+    pub(super) fn extra_key(&self, round: usize) -> Result<Key, Failure> {
         let customer = SMALL_CUSTOMERS + round % (CUSTOMERS - SMALL_CUSTOMERS);
         generate_key(customer, &self.customers[customer].id)
     }
 
-    pub(super) async fn create_key(&self, key: &TestKey, deadline: Instant) -> Result<(), Failure> {
+    pub(super) async fn create_key(&self, key: &Key, deadline: Instant) -> Result<(), Failure> {
         let file = json!({ "key": [self.key_entry(key)?] });
         self.apply(file, "add a key", deadline).await
     }
 
-    pub(super) async fn revoke(&self, key: &TestKey, deadline: Instant) -> Result<(), Failure> {
+    pub(super) async fn revoke(&self, key: &Key, deadline: Instant) -> Result<(), Failure> {
         let path = format!("/admin/v1/keys/{}/revoke", key.id);
         self.change(&path, json!({}), "revoke a key", deadline)
             .await
@@ -202,7 +203,7 @@ impl TestCatalog {
     /// Cancels the licenses, and revokes the customers' keys and `extra_keys`.
     pub(super) async fn clean_up(
         &self,
-        extra_keys: &[TestKey],
+        extra_keys: &[Key],
         deadline: Instant,
     ) -> Result<(), Failure> {
         let file = json!({ "license": self.license_entries("cancelled") });
@@ -230,7 +231,7 @@ impl TestCatalog {
         self.customers.iter().map(entry).collect()
     }
 
-    fn key_entry(&self, key: &TestKey) -> Result<Value, Failure> {
+    fn key_entry(&self, key: &Key) -> Result<Value, Failure> {
         let presented = credential::parse(&key.credential).map_err(Failure::failed)?;
         Ok(json!({
             "id": key.id,

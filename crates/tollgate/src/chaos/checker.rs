@@ -63,7 +63,7 @@ pub(super) fn metering_is_bounded(quotas: &[Quota], books: &[Books]) -> Property
     let unknown: u64 = quotas.iter().map(|quota| quota.usage.unknown).sum();
     let metered: u64 = books.iter().map(|books| books.metered).sum();
     let gaps = quotas.iter().zip(books);
-    let gap = gaps.map(|(quota, books)| quota.admitted.saturating_sub(books.metered));
+    let gap = gaps.map(|(quota, books)| quota.missing_from(books.metered));
     let gap: u64 = gap.sum();
     let mut measured = format!(
         "Edges admitted {} and the ledger metered {}. The gap of admitted but unmetered usage is \
@@ -79,7 +79,7 @@ pub(super) fn metering_is_bounded(quotas: &[Quota], books: &[Books]) -> Property
     }
     let mut property = Property::new("No more is metered than was admitted", measured);
     for (quota, books) in quotas.iter().zip(books) {
-        if books.metered > quota.admitted + quota.usage.unknown {
+        if quota.surplus_in(books.metered) > 0 {
             let evidence = format!(
                 "The ledger metered {} for {}, but edges admitted {} and left {} unanswered.",
                 count(books.metered, "unit"),
@@ -236,7 +236,7 @@ pub(super) fn audit_chain_is_intact(anchor: u64, logs: &[(HostPort, AuditLog)]) 
 
 #[cfg(test)]
 mod tests {
-    use super::super::catalog::TestKey;
+    use super::super::catalog::Key;
     use super::super::report::{LimitUse, Status};
     use super::*;
     use Status::{Held, Untested, Violated};
@@ -253,8 +253,7 @@ mod tests {
                 ..LimitUse::default()
             },
             admitted: 10,
-            exceeded_at_ms: None,
-            is_used_up: false,
+            ..Quota::default()
         }];
         for (metered, status) in [(0, Untested), (7, Held), (12, Held), (13, Violated)] {
             let books = [Books {
@@ -279,7 +278,7 @@ mod tests {
             (1101, false, Violated),
         ] {
             let keys = [ExtraKey {
-                key: TestKey {
+                key: Key {
                     id: "k".to_owned(),
                     credential: "".into(),
                     customer: 0,

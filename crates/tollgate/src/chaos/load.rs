@@ -10,12 +10,13 @@ use crate::cli::host::HostPort;
 use crate::cli::output::{Exit, Failure};
 use crate::harness::load::{Answer, Check, Client, LoadError};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, MissedTickBehavior, timeout};
 use tollgate_api::catalog::Route;
 
 /// The most checks of the steady load that wait for an answer, divided among the edges. It stays
@@ -37,7 +38,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// An edge, and the idle connections to it.
-pub(super) struct Edge {
+pub(crate) struct Edge {
     pub(super) host: HostPort,
     address: Mutex<SocketAddr>,
     idle: Mutex<Vec<Client>>,
@@ -45,7 +46,7 @@ pub(super) struct Edge {
 
 impl Edge {
     /// Finds an address of `host` that accepts connections.
-    pub(super) async fn find(host: &HostPort) -> Result<Self, Failure> {
+    pub(crate) async fn find(host: &HostPort) -> Result<Self, Failure> {
         Ok(Self {
             address: Mutex::new(listening_address(host).await?),
             host: host.clone(),
@@ -54,7 +55,7 @@ impl Edge {
     }
 
     /// Resolves the name again, because a restarted edge may have another address.
-    pub(super) async fn find_again(&self) {
+    async fn find_again(&self) {
         if let Ok(address) = listening_address(&self.host).await {
             *lock(&self.address) = address;
             lock(&self.idle).clear();
@@ -87,8 +88,19 @@ fn request_for(pattern: &str) -> (String, String) {
     (method.unwrap_or("GET").to_owned(), path)
 }
 
+/// How fast checks are sent.
+#[derive(Clone, Copy)]
+pub(crate) struct Pace {
+    /// The most checks in a second. Without it, only the answers set the pace.
+    pub(crate) per_second: Option<u32>,
+    /// The most checks that wait for an answer, divided among the edges.
+    pub(crate) waiting_max: usize,
+    /// True if the load slows down when that many wait. Otherwise further ones count as not sent.
+    pub(crate) slows_down: bool,
+}
+
 /// The clients of a run.
-pub(super) struct Load {
+pub(crate) struct Load {
     pub(super) edges: Vec<Edge>,
     started: Instant,
     method: Arc<str>,
@@ -96,11 +108,12 @@ pub(super) struct Load {
     /// The credentials, by the index of their customer.
     credentials: Vec<Arc<str>>,
     observed: Mutex<Observed>,
+    is_stopped: AtomicBool,
 }
 
 impl Load {
     /// Starts the run's clock.
-    pub(super) fn new(edges: Vec<Edge>, customers: &[Customer], route: Option<&Route>) -> Self {
+    pub(crate) fn new(edges: Vec<Edge>, customers: &[Customer], route: Option<&Route>) -> Self {
         let (method, path) = request_for(route.map_or("GET /", |route| &route.pattern));
         let credentials = customers.iter().map(|it| Arc::clone(&it.key.credential));
         Self {
@@ -110,6 +123,7 @@ impl Load {
             path: path.into(),
             credentials: credentials.collect(),
             observed: Mutex::new(Observed::new(customers)),
+            is_stopped: AtomicBool::new(false),
         }
     }
 
@@ -118,13 +132,12 @@ impl Load {
         millis(self.started.elapsed())
     }
 
-    pub(super) fn observed(&self) -> MutexGuard<'_, Observed> {
+    pub(crate) fn observed(&self) -> MutexGuard<'_, Observed> {
         lock(&self.observed)
     }
 
-    /// Sends one check and records its outcome. The future must not be dropped early, because the
-    /// edge could then count a check that the checker does not know of.
-    async fn send(&self, edge: usize, key: KeyIndex, cost: u64) -> Result<Answer, LoadError> {
+    /// A check of one of the run's keys.
+    pub(crate) fn check_of(&self, key: KeyIndex, cost: u64) -> Check {
         let (credential, client_ip) = match key {
             KeyIndex::Customer(customer) => (Arc::clone(&self.credentials[customer]), CLIENT_IP),
             KeyIndex::Extra(index) => {
@@ -136,16 +149,19 @@ impl Load {
                 )
             }
         };
-        let check = Check {
-            subject: 0,
+        Check {
             credential,
             method: Arc::clone(&self.method),
             path: Arc::clone(&self.path),
             client_ip: Some(client_ip.into()),
             user: None,
             cost,
-            is_timed: false,
-        };
+        }
+    }
+
+    /// Sends one check and records its outcome. The future must not be dropped early, because the
+    /// edge could then count a check that the checker does not know of.
+    async fn send(&self, edge: usize, key: KeyIndex, check: Check) -> Result<Answer, LoadError> {
         let Edge { address, idle, .. } = &self.edges[edge];
         let reused = lock(idle).pop();
         let mut client = reused.unwrap_or_else(|| Client::new(*lock(address)));
@@ -158,8 +174,9 @@ impl Load {
         let sent = Sent {
             edge,
             key,
-            cost,
+            cost: check.cost,
             at_ms,
+            asked: asked.into(),
             took,
         };
         self.observed().record(&sent, &result);
@@ -174,8 +191,8 @@ impl Load {
         key: KeyIndex,
         cost: u64,
     ) -> Result<Answer, String> {
-        let load = Arc::clone(self);
-        let sent = tokio::spawn(async move { load.send(edge, key, cost).await });
+        let (load, check) = (Arc::clone(self), self.check_of(key, cost));
+        let sent = tokio::spawn(async move { load.send(edge, key, check).await });
         let result = sent.await.map_err(|error| error.to_string())?;
         result.map_err(|error| match error {
             // The body is left out, because another server might repeat the key in it.
@@ -184,9 +201,39 @@ impl Load {
         })
     }
 
-    /// Waits until every check has been recorded, and returns the result. The steady load must have
-    /// been stopped.
-    pub(super) async fn finish(self: &Arc<Self>) -> Observed {
+    /// Repeats a check at every edge until it is `allowed` or not, as expected. The caller sets the
+    /// deadline, and `obstacle` then says what was still wrong.
+    pub(crate) async fn await_answer(
+        self: &Arc<Self>,
+        key: KeyIndex,
+        allowed: bool,
+        pause: Duration,
+        obstacle: &mut String,
+    ) {
+        for (number, edge) in self.edges.iter().enumerate() {
+            let host = &edge.host;
+            *obstacle = format!("the edge at {host} did not answer.");
+            loop {
+                match self.check(number, key, 1).await {
+                    Ok(answer) if answer.allowed == allowed => break,
+                    Ok(answer) => {
+                        let verb = if allowed { "refused with" } else { "answered" };
+                        let reason: String = answer.reason.chars().take(24).collect();
+                        *obstacle = format!("the edge at {host} {verb} {reason}.");
+                    }
+                    Err(why) => {
+                        *obstacle = format!("a check at {host} failed: {why}.");
+                        edge.find_again().await;
+                    }
+                }
+                tokio::time::sleep(pause).await;
+            }
+        }
+    }
+
+    /// Stops all load, waits until every check has been recorded, and returns the result.
+    pub(crate) async fn finish(self: &Arc<Self>) -> Observed {
+        self.is_stopped.store(true, Ordering::Relaxed);
         // Each check in progress holds a reference, and ends within its timeout.
         while Arc::strong_count(self) > 1 {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -194,33 +241,58 @@ impl Load {
         std::mem::take(&mut *self.observed())
     }
 
-    /// Sends `rate` checks a second until `stop` fires or is dropped.
-    pub(super) async fn steady(self: Arc<Self>, rate: u32, mut stop: oneshot::Receiver<()>) {
+    /// Sends `rate` checks a second, with all keys in turn.
+    pub(super) async fn steady(self: Arc<Self>, rate: u32) {
+        let pace = Pace {
+            per_second: Some(rate),
+            waiting_max: WAITING_MAX,
+            slows_down: false,
+        };
+        let keys = (0..).map(|number: usize| self.key_in_turn(number / self.edges.len()));
+        let checks = keys.map(|key| (key, self.check_of(key, 1)));
+        Arc::clone(&self).drive(pace, checks).await;
+    }
+
+    /// Sends `checks` to the edges in turn, until there are no more or the load is finished.
+    pub(crate) async fn drive(
+        self: Arc<Self>,
+        pace: Pace,
+        mut checks: impl Iterator<Item = (KeyIndex, Check)>,
+    ) {
         let edges = self.edges.len();
-        let room = || Arc::new(Semaphore::new((WAITING_MAX / edges).max(1)));
+        let room = || Arc::new(Semaphore::new((pace.waiting_max / edges).max(1)));
         let rooms: Vec<_> = std::iter::repeat_with(room).take(edges).collect();
-        let mut ticks = tokio::time::interval(Duration::from_secs(1) / rate);
-        let mut checks = JoinSet::new();
-        for number in 0_usize.. {
-            tokio::select! {
-                _ = &mut stop => break,
-                _ = ticks.tick() => {}
+        let ticks = |rate| tokio::time::interval(Duration::from_secs(1) / rate);
+        let (mut ticks, mut pending) = (pace.per_second.map(ticks), JoinSet::new());
+        if let Some(ticks) = ticks.as_mut().filter(|_| pace.slows_down) {
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        }
+        for edge in (0..edges).cycle() {
+            if let Some(ticks) = &mut ticks {
+                ticks.tick().await;
             }
-            while checks.try_join_next().is_some() {}
-            let (edge, key) = (number % edges, self.key_in_turn(number / edges));
-            let Ok(permit) = Arc::clone(&rooms[edge]).try_acquire_owned() else {
+            let is_stopped = self.is_stopped.load(Ordering::Relaxed);
+            let Some((key, check)) = checks.next().filter(|_| !is_stopped) else {
+                break;
+            };
+            while pending.try_join_next().is_some() {}
+            let permit = match (pace.slows_down, Arc::clone(&rooms[edge])) {
+                (true, room) => room.acquire_owned().await.ok(),
+                (false, room) => room.try_acquire_owned().ok(),
+            };
+            if permit.is_none() {
                 let now_ms = self.now_ms();
                 self.observed().traffic.record(now_ms, Outcome::Unsent, 0);
                 continue;
-            };
+            }
             let load = Arc::clone(&self);
-            checks.spawn(async move {
+            pending.spawn(async move {
                 // The outcome has been recorded.
-                let _ = load.send(edge, key, 1).await;
+                let _ = load.send(edge, key, check).await;
                 drop(permit);
             });
         }
-        checks.join_all().await;
+        pending.join_all().await;
     }
 
     /// The extra keys' turn goes alternately to the latest revoked one and to each revoked one.

@@ -8,12 +8,14 @@
 //! * `load` sends the checks, and `observed` sums up what the edges answered.
 //! * `recorded` reads the ledger and the audit log, and `checker` compares them with the answers.
 //! * `run` puts these steps in order.
+//!
+//! `tollgate demo` sends its load and compares its answers with the same `load` and `observed`.
 
-mod catalog;
+pub(crate) mod catalog;
 mod checker;
 pub(crate) mod hooks;
-mod load;
-mod observed;
+pub(crate) mod load;
+pub(crate) mod observed;
 mod recorded;
 pub mod report;
 pub(crate) mod run;

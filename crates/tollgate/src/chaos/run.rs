@@ -20,7 +20,7 @@ use crate::cli::output::{Exit, Failure, note};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_api::catalog::Route;
 use tollgate_api::cluster::NodeStatus;
@@ -142,10 +142,8 @@ pub(crate) async fn run(
         shell,
         interrupted,
     };
-    let (stop_load, stopped) = oneshot::channel();
-    tokio::spawn(Arc::clone(&run.load).steady(args.rate, stopped));
+    tokio::spawn(Arc::clone(&run.load).steady(args.rate));
     let ended = run.exercise(steps, &mut report.faults).await;
-    drop(stop_load);
     report.duration_ms = run.load.now_ms();
     let mut observed = run.load.finish().await;
 
@@ -355,26 +353,11 @@ impl Run<'_> {
         let index = self.load.observed().add_key(key.clone());
         self.catalog.create_key(&key, self.deadline()).await?;
 
-        for (number, edge) in self.load.edges.iter().enumerate() {
-            let host = &edge.host;
-            let ample = (SMALL_CUSTOMERS..CUSTOMERS).map(KeyIndex::Customer);
-            for key in ample.chain([KeyIndex::Extra(index)]) {
-                *obstacle = format!("the edge at {host} did not answer.");
-                loop {
-                    match self.load.check(number, key, 1).await {
-                        Ok(answer) if answer.allowed => break,
-                        Ok(answer) => {
-                            let reason: String = answer.reason.chars().take(24).collect();
-                            *obstacle = format!("the edge at {host} refused with {reason}.");
-                        }
-                        Err(why) => {
-                            *obstacle = format!("a check at {host} failed: {why}.");
-                            edge.find_again().await;
-                        }
-                    }
-                    sleep(RETRY_DELAY).await;
-                }
-            }
+        let ample = (SMALL_CUSTOMERS..CUSTOMERS).map(KeyIndex::Customer);
+        for key in ample.chain([KeyIndex::Extra(index)]) {
+            self.load
+                .await_answer(key, true, RETRY_DELAY, obstacle)
+                .await;
         }
         Ok(index)
     }

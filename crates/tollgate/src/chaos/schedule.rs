@@ -32,18 +32,22 @@ impl Step<'_> {
 }
 
 /// Numbers that depend only on the seed, on every platform.
-struct Random {
+pub(crate) struct Random {
     seed: u64,
     drawn: u64,
 }
 
 impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self { seed, drawn: 0 }
+    }
+
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.drawn += 1;
         xxh3_64_with_seed(&self.drawn.to_le_bytes(), self.seed) % bound.max(1)
     }
 
-    fn index(&mut self, length: usize) -> usize {
+    pub(crate) fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).unwrap_or_default()
     }
 
@@ -57,7 +61,7 @@ impl Random {
 /// Plans faults until they and their pauses fill `duration`. Every kind of fault is used once
 /// before any is repeated.
 pub(crate) fn plan(hooks: &Hooks, seed: u64, duration: Duration) -> Result<Vec<Step<'_>>, Failure> {
-    let mut random = Random { seed, drawn: 0 };
+    let mut random = Random::new(seed);
     let (mut steps, mut unused, mut planned) = (Vec::new(), Vec::new(), Duration::ZERO);
     while planned < duration {
         if steps.len() == STEPS_MAX {

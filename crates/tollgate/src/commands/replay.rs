@@ -59,9 +59,6 @@ struct LogReader {
     failed: Option<ReadError>,
 }
 
-/// The summary covers all clients together, so they are tallied as one subject.
-const SUBJECT: usize = 0;
-
 impl LogReader {
     /// The next request whose customer has a credential, and when it is due.
     fn next(&mut self) -> Option<(Option<Instant>, Check)> {
@@ -100,14 +97,12 @@ impl LogReader {
             // A log may contain host names, which an edge does not accept as `client_ip`.
             let is_address = client.parse::<IpAddr>().is_ok();
             let check = Check {
-                subject: SUBJECT,
                 credential: Arc::clone(credential),
                 method: Arc::from(line.method),
                 path: Arc::from(line.path),
                 client_ip: is_address.then(|| Arc::from(client)),
                 user: line.user.map(Arc::from),
                 cost: 1,
-                is_timed: false,
             };
             return Some((due, check));
         }
@@ -199,7 +194,7 @@ async fn replay(
             next()
         }
     });
-    let tally = load::run_timed(&edges, args.connections, SUBJECT + 1, checks, advance).await;
+    let tally = load::run(&edges, args.connections, checks, advance).await;
     progress.finish();
     let reading = reading
         .lock()
@@ -238,7 +233,7 @@ async fn replay(
 
 /// Fails unless every check was decided.
 fn decided(tally: &Tally) -> Result<(), Failure> {
-    let (unknown, unsent, undecided) = (tally.unknown_units(), tally.unsent, tally.undecided);
+    let (unknown, unsent, undecided) = (tally.unknown, tally.unsent, tally.undecided);
     match (unknown + unsent + undecided, tally.decided()) {
         (0, _) => Ok(()),
         (_, 0) => Err(Failure::new(
@@ -261,8 +256,8 @@ fn summarise(log: &LogTally, without_key: u64, tally: &Tally) -> ReplaySummary {
         bad_lines: log.bad,
         without_key,
         reasons: tally.reasons.clone(),
-        admitted: tally.admitted.iter().sum(),
-        unknown: tally.unknown_units(),
+        admitted: tally.admitted,
+        unknown: tally.unknown,
         unsent: tally.unsent,
         undecided: tally.undecided,
         latency_ns: [0.5, 0.99, 0.999].map(|q| tally.latency.value_at_quantile(q)),
@@ -438,28 +433,26 @@ mod tests {
     #[test]
     fn what_an_edge_does_not_take_is_not_of_unknown_fate() {
         let check = Check {
-            subject: SUBJECT,
             credential: Arc::from("x"),
             method: Arc::from("GET"),
             path: Arc::from("/"),
             client_ip: None,
             user: None,
             cost: 1,
-            is_timed: false,
         };
-        let mut tally = Tally::new(SUBJECT + 1);
+        let mut tally = Tally::default();
         let allowed = Answer {
             allowed: true,
             reason: "ok".to_owned(),
         };
-        tally.note(&check, &Ok(allowed), Instant::now());
+        tally.note(&check, &Ok(allowed), Duration::ZERO);
         for status in [413, 422, 502] {
             let refused = LoadError::Status {
                 addr: SocketAddr::from(([127, 0, 0, 1], 1)),
                 status,
                 body: String::new(),
             };
-            tally.note(&check, &Err(refused), Instant::now());
+            tally.note(&check, &Err(refused), Duration::ZERO);
         }
         let error = decided(&tally).unwrap_err().to_string();
         let counts = "0 not sent, 2 rejected as invalid, 1 with an unknown outcome;";

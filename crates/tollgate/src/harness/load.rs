@@ -1,8 +1,7 @@
 //! A load generator that sends checks to edges over HTTP and tallies the responses.
 //!
-//! It sees only what any client of `POST /v1/check` sees. The demo and the chaos runner compare the
-//! tally with the ledger, so a check without a response counts as *unknown*, not as allowed or
-//! refused.
+//! It sees only what any client of `POST /v1/check` sees. A check without a response may have been
+//! admitted, so it counts as *unknown*, not as allowed or refused.
 
 use hdrhistogram::Histogram;
 use http_body_util::{BodyExt, Full, Limited};
@@ -23,17 +22,12 @@ pub const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// How long a client waits for a decision before it counts it as unknown.
 pub const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// The refusal reasons that mean that no quota units were available.
-const FOR_WANT_OF_UNITS: [&str; 2] = ["quota_exceeded", "unavailable"];
-
 /// The longest latency that the histogram records, in nanoseconds. Longer ones are clamped.
 const LATENCY_NS_MAX: u64 = 60_000_000_000;
 
 /// One check to send.
 #[derive(Debug, Clone)]
 pub struct Check {
-    /// The index under which the result is tallied. The caller decides what it stands for.
-    pub subject: usize,
     /// The credential, as a client presents it.
     pub credential: Arc<str>,
     /// The request's method. It is omitted from the check if an edge would reject it.
@@ -44,19 +38,6 @@ pub struct Check {
     pub client_ip: Option<Arc<str>>,
     /// The application's user, if any.
     pub user: Option<Arc<str>>,
-    /// The cost in units.
-    pub cost: u64,
-    /// Whether to record the time of its admission in [`Tally::timed`].
-    pub is_timed: bool,
-}
-
-/// An admitted check. The edge admitted it at some time between `asked` and `answered`.
-#[derive(Debug, Clone, Copy)]
-pub struct Admission {
-    /// When the request was sent.
-    pub asked: Instant,
-    /// When the response arrived.
-    pub answered: Instant,
     /// The cost in units.
     pub cost: u64,
 }
@@ -220,14 +201,10 @@ impl Client {
 /// The totals of the responses that clients received.
 #[derive(Debug, Clone)]
 pub struct Tally {
-    /// The units known to be admitted, by subject.
-    pub admitted: Vec<u64>,
-    /// The units whose decision never reached the client, by subject. They may have been admitted.
-    pub unknown: Vec<u64>,
-    /// The refusals because the quota was used up or no units arrived in time, by subject.
-    pub refused_for_units: Vec<u64>,
-    /// The admitted checks that have [`Check::is_timed`] set.
-    pub timed: Vec<Admission>,
+    /// The units known to be admitted.
+    pub admitted: u64,
+    /// The units whose decision never reached the client. They may have been admitted.
+    pub unknown: u64,
     /// Decisions by reason.
     pub reasons: BTreeMap<String, u64>,
     /// The number of checks that could not be sent.
@@ -243,22 +220,15 @@ pub struct Tally {
 /// The number of distinct error messages that a [`Tally`] keeps.
 const ERRORS_KEPT: usize = 5;
 
-impl Tally {
-    /// An empty tally over `subjects` subjects.
-    ///
-    /// # Panics
-    /// Does not panic in practice, because the histogram's bounds are valid constants.
-    #[must_use]
-    pub fn new(subjects: usize) -> Self {
+impl Default for Tally {
+    fn default() -> Self {
         let latency = match Histogram::new_with_bounds(1, LATENCY_NS_MAX, 3) {
             Ok(latency) => latency,
             Err(e) => unreachable!("constant bounds: {e}"),
         };
         Self {
-            admitted: vec![0; subjects],
-            unknown: vec![0; subjects],
-            refused_for_units: vec![0; subjects],
-            timed: Vec::new(),
+            admitted: 0,
+            unknown: 0,
             reasons: BTreeMap::new(),
             unsent: 0,
             undecided: 0,
@@ -266,26 +236,18 @@ impl Tally {
             latency,
         }
     }
+}
 
+impl Tally {
     /// Records the outcome of one check.
-    pub fn note(&mut self, check: &Check, outcome: &Result<Answer, LoadError>, asked: Instant) {
-        let took = asked.elapsed();
+    pub fn note(&mut self, check: &Check, outcome: &Result<Answer, LoadError>, took: Duration) {
         match outcome {
             Ok(answer) => {
                 let ns = u64::try_from(took.as_nanos()).unwrap_or(LATENCY_NS_MAX);
                 self.latency.saturating_record(ns.clamp(1, LATENCY_NS_MAX));
                 *self.reasons.entry(answer.reason.clone()).or_default() += 1;
                 if answer.allowed {
-                    self.admitted[check.subject] += check.cost;
-                    if check.is_timed {
-                        self.timed.push(Admission {
-                            asked,
-                            answered: asked + took,
-                            cost: check.cost,
-                        });
-                    }
-                } else if FOR_WANT_OF_UNITS.contains(&answer.reason.as_str()) {
-                    self.refused_for_units[check.subject] += 1;
+                    self.admitted += check.cost;
                 }
             }
             Err(error) => {
@@ -295,7 +257,7 @@ impl Tally {
                         status: 400..500, ..
                     } => self.undecided += 1,
                     LoadError::Unknown { .. } | LoadError::Status { .. } => {
-                        self.unknown[check.subject] += check.cost;
+                        self.unknown += check.cost;
                     }
                 }
                 self.keep(error.to_string());
@@ -310,47 +272,10 @@ impl Tally {
         }
     }
 
-    /// Adds another tally over the same subjects.
-    pub fn merge(&mut self, other: &Self) {
-        for (sum, more) in self.admitted.iter_mut().zip(&other.admitted) {
-            *sum += more;
-        }
-        for (sum, more) in self.unknown.iter_mut().zip(&other.unknown) {
-            *sum += more;
-        }
-        for (sum, more) in self
-            .refused_for_units
-            .iter_mut()
-            .zip(&other.refused_for_units)
-        {
-            *sum += more;
-        }
-        self.timed.extend(&other.timed);
-        for (reason, count) in &other.reasons {
-            *self.reasons.entry(reason.clone()).or_default() += count;
-        }
-        self.unsent += other.unsent;
-        self.undecided += other.undecided;
-        for error in &other.errors {
-            self.keep(error.clone());
-        }
-        // Both histograms have the same constant bounds, so nothing can be out of range.
-        if let Err(e) = self.latency.add(&other.latency) {
-            self.errors
-                .push(format!("some latencies could not be recorded: {e}"));
-        }
-    }
-
     /// The total number of decisions.
     #[must_use]
     pub fn decided(&self) -> u64 {
         self.reasons.values().sum()
-    }
-
-    /// The total units whose outcome the clients do not know.
-    #[must_use]
-    pub fn unknown_units(&self) -> u64 {
-        self.unknown.iter().sum()
     }
 }
 
@@ -360,116 +285,56 @@ pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 /// Sends `checks` over `connections` connections, spread evenly over `edges`, and returns the
 /// tally.
 ///
-/// Each connection sends one check at a time, so at most `connections` checks are in flight.
+/// Each connection sends one check at a time. A check can have an earliest time to be sent, and an
+/// overdue one is sent immediately.
 ///
 /// # Panics
 /// If `edges` is empty.
 pub async fn run<I>(
     edges: &[SocketAddr],
     connections: usize,
-    subjects: usize,
     checks: I,
     progress: Progress,
-) -> Tally
-where
-    I: Iterator<Item = Check> + Send + 'static,
-{
-    let interval = Duration::ZERO;
-    run_spaced(edges, connections, subjects, checks, progress, interval).await
-}
-
-/// Like [`run`], but each connection leaves at least `interval` between its checks. A connection
-/// that falls behind does not catch up.
-///
-/// # Panics
-/// If `edges` is empty.
-pub async fn run_spaced<I>(
-    edges: &[SocketAddr],
-    connections: usize,
-    subjects: usize,
-    checks: I,
-    progress: Progress,
-    interval: Duration,
-) -> Tally
-where
-    I: Iterator<Item = Check> + Send + 'static,
-{
-    let checks = checks.map(|check| (None, check));
-    send(edges, connections, subjects, checks, progress, interval).await
-}
-
-/// The former name of [`run_spaced`].
-pub use run_spaced as run_paced;
-
-/// Like [`run`], but each check can have an earliest time to be sent. An overdue check is sent
-/// immediately.
-///
-/// # Panics
-/// If `edges` is empty.
-pub async fn run_timed<I>(
-    edges: &[SocketAddr],
-    connections: usize,
-    subjects: usize,
-    checks: I,
-    progress: Progress,
-) -> Tally
-where
-    I: Iterator<Item = (Option<Instant>, Check)> + Send + 'static,
-{
-    let interval = Duration::ZERO;
-    send(edges, connections, subjects, checks, progress, interval).await
-}
-
-async fn send<I>(
-    edges: &[SocketAddr],
-    connections: usize,
-    subjects: usize,
-    checks: I,
-    progress: Progress,
-    interval: Duration,
 ) -> Tally
 where
     I: Iterator<Item = (Option<Instant>, Check)> + Send + 'static,
 {
     assert!(!edges.is_empty(), "at least one edge is required");
     let checks = Arc::new(tokio::sync::Mutex::new(checks.fuse()));
+    // The tally has a lock of its own, because reading the next check may block.
+    let tally = Arc::new(tokio::sync::Mutex::new(Tally::default()));
     let mut tasks = tokio::task::JoinSet::new();
-    for (_, addr) in (0..connections.max(1)).zip(edges.iter().copied().cycle()) {
-        let checks = Arc::clone(&checks);
-        let progress = Arc::clone(&progress);
+    for addr in edges.iter().copied().cycle().take(connections.max(1)) {
+        let (checks, tally, progress) = (
+            Arc::clone(&checks),
+            Arc::clone(&tally),
+            Arc::clone(&progress),
+        );
         tasks.spawn(async move {
-            let mut tally = Tally::new(subjects);
             let mut client = Client::new(addr);
-            let mut last: Option<Instant> = None;
             loop {
-                if let Some(rest) = last.and_then(|last| interval.checked_sub(last.elapsed()))
-                    && !rest.is_zero()
-                {
-                    tokio::time::sleep(rest).await;
-                }
                 let next = checks.lock().await.next();
-                let Some((due, check)) = next else {
-                    return tally;
-                };
+                let Some((due, check)) = next else { return };
                 if let Some(due) = due {
                     tokio::time::sleep_until(due.into()).await;
                 }
                 let asked = Instant::now();
-                last = Some(asked);
                 let outcome = client.check(&check).await;
-                tally.note(&check, &outcome, asked);
+                let took = asked.elapsed();
+                tally.lock().await.note(&check, &outcome, took);
                 progress(1);
             }
         });
     }
-    let mut sum = Tally::new(subjects);
     while let Some(done) = tasks.join_next().await {
-        match done {
-            Ok(tally) => sum.merge(&tally),
-            Err(e) => sum.errors.push(format!("a connection's task failed: {e}")),
+        if let Err(e) = done {
+            tally
+                .lock()
+                .await
+                .keep(format!("a connection's task failed: {e}"));
         }
     }
-    sum
+    std::mem::take(&mut *tally.lock().await)
 }
 
 /// True if the edge's `/readyz` endpoint reports that it is ready.

@@ -1,31 +1,30 @@
-//! Runs a cluster of real processes on loopback, for the demo, the chaos runner and benchmarks.
+//! Lays out a cluster on loopback, and starts its processes.
 //!
-//! This module chooses ports, generates certificates and configuration files in one directory, and
-//! starts, kills and stops the processes. The files match those in `cluster/`, apart from the
-//! ports.
+//! This module chooses ports, and writes certificates and configuration files into one directory.
+//! The files use only settings that release 0.1.0 has, so that older binaries can run them too.
+//! Whoever starts a [`Process`] owns it, and kills it by dropping it.
 
+use super::process::{Process, at, clean_command};
 use crate::cli::args::{Admin, Certs};
 use crate::cli::output::Failure;
 use crate::commands::certs;
-use std::fs::{self, File};
+use std::fmt;
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
-use tokio::time::Instant;
 use tollgate_ports::Ports;
 
-/// The number of nodes.
-pub const NODES: usize = 3;
+/// The usual number of nodes.
+pub const NODES: u64 = 3;
 
 /// The number of edges.
-pub const EDGES: usize = 2;
+pub const EDGES: u64 = 2;
+
+/// The days for which certificates are valid. It is more than any test moves a wall clock.
+pub const CERTIFICATE_DAYS: u32 = 30;
 
 /// The cluster's name in every certificate.
-pub const CLUSTER: &str = "demo";
-
-/// The longest time to wait for a process to reach an expected state.
-pub const DEADLINE: Duration = Duration::from_secs(20);
+const CLUSTER: &str = "demo";
 
 /// Prepares an empty working directory: `named` if given, or a temporary one named after `what`.
 /// Returns its path, and `true` if it is temporary and should be removed afterwards.
@@ -42,370 +41,240 @@ pub fn folder(named: Option<&Path>, what: &str) -> Result<(PathBuf, bool), Failu
             "{dir} is not empty. Each run needs an empty directory, so empty it or choose another"
         )));
     }
-    fs::create_dir_all(&dir).map_err(|e| Failure::failed(format!("{}: {e}", dir.display())))?;
+    fs::create_dir_all(&dir).map_err(at(&dir))?;
     let dir = dir.canonicalize().map_err(Failure::failed)?;
     Ok((dir, named.is_none()))
 }
 
-/// A node or edge process, with its configuration and log files.
-pub struct Process {
-    program: PathBuf,
-    name: String,
-    config: PathBuf,
-    log: PathBuf,
-    command: &'static str,
-    /// Extra command line options for the process.
-    pub options: Vec<String>,
-    child: Option<Child>,
+/// Issues certificates for `nodes`, the edges and the administrator, and creates the CA if `dir`
+/// has none. Existing certificates are replaced only if `renew` is true.
+///
+/// # Errors
+/// Fails if a file cannot be written.
+pub fn certificates(dir: &Path, nodes: Vec<u64>, renew: bool) -> Result<(), Failure> {
+    let edges = (1..=EDGES).map(|edge| Name::Edge(edge).to_string());
+    let certs = Certs {
+        dir: dir.to_owned(),
+        cluster: CLUSTER.to_owned(),
+        node: nodes,
+        edge: edges.collect(),
+        admin: vec!["admin".to_owned()],
+        days: CERTIFICATE_DAYS,
+        renew,
+        ..Certs::default()
+    };
+    certs::make(&certs).map(drop)
 }
 
-/// A local cluster of node and edge processes.
+/// The name of a process, which is also the name of its files. Numbers start at 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Name {
+    /// A node.
+    Node(u64),
+    /// An edge.
+    Edge(u64),
+}
+
+impl Name {
+    /// The name of its certificate and of its key, without an extension.
+    #[must_use]
+    pub fn certificate(self) -> String {
+        match self {
+            Self::Node(_) => self.to_string(),
+            Self::Edge(_) => format!("edge-{self}"),
+        }
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(id) => write!(f, "node-{id}"),
+            Self::Edge(id) => write!(f, "edge-{id}"),
+        }
+    }
+}
+
+/// The addresses on which a node listens.
+#[derive(Debug, Clone, Copy)]
+pub struct Addresses {
+    /// For other nodes and for edges.
+    pub quic: SocketAddr,
+    /// For the admin API.
+    pub admin: SocketAddr,
+    /// For metrics and health checks.
+    pub metrics: SocketAddr,
+}
+
+/// The files and ports of a cluster. A killed process can listen on its ports again.
 pub struct LocalCluster {
     /// The directory that holds the data, certificates, configuration and logs.
     pub dir: PathBuf,
-    /// QUIC addresses by node, from node 1.
-    pub quic: Vec<SocketAddr>,
-    /// Admin addresses by node, from node 1.
-    pub admin: Vec<SocketAddr>,
-    /// HTTP addresses by edge, from edge 1.
-    pub http: Vec<SocketAddr>,
-    /// Keeps the ports reserved, so that a killed process can listen on them again.
-    ports: Vec<Ports>,
-    program: PathBuf,
-    nodes: Vec<Process>,
-    edges: Vec<Process>,
+    /// The `tollgate` binary.
+    pub program: PathBuf,
+    /// The ids and QUIC addresses of the nodes that the cluster begins with.
+    pub founders: Vec<(u64, SocketAddr)>,
+    nodes: Vec<Ports>,
+    edges: Ports,
 }
 
-impl Process {
-    /// Starts the process and appends its output to its log file.
-    ///
-    /// # Errors
-    /// Fails if the log cannot be opened or the process cannot be spawned.
-    pub fn start(&mut self) -> Result<(), Failure> {
-        let open = || File::options().create(true).append(true).open(&self.log);
-        let failed = |e| Failure::failed(format!("cannot start {}: {e}", self.name));
-        let child = Command::new(&self.program)
-            .args([self.command, "--config"])
-            .arg(&self.config)
-            .args(&self.options)
-            .stdin(Stdio::null())
-            .stdout(Stdio::from(open().map_err(failed)?))
-            .stderr(Stdio::from(open().map_err(failed)?))
-            .spawn()
-            .map_err(failed)?;
-        self.child = Some(child);
-        Ok(())
-    }
-
-    /// Makes the process run another binary from its next start.
-    pub fn set_program(&mut self, program: &Path) {
-        program.clone_into(&mut self.program);
-    }
-
-    /// The process's name, such as `node-1` or `edge-2`.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.name
-    }
-
-    /// Its process id, while it runs.
-    #[must_use]
-    pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
-    }
-
-    /// Kills the process with SIGKILL and waits for it to exit.
-    ///
-    /// # Errors
-    /// Fails if the process is not running.
-    pub fn kill(&mut self) -> Result<(), Failure> {
-        let Some(mut child) = self.child.take() else {
-            return Err(Failure::failed(format!("{} is not running", self.name)));
-        };
-        child
-            .kill()
-            .and_then(|()| child.wait())
-            .map_err(Failure::failed)?;
-        Ok(())
-    }
-
-    /// Requests a graceful shutdown with SIGTERM and waits for it.
-    ///
-    /// # Errors
-    /// Fails with the end of the log if the process does not exit successfully in time.
-    pub async fn stop(&mut self) -> Result<(), Failure> {
-        let Some(mut child) = self.child.take() else {
-            return Ok(());
-        };
-        let pid = i32::try_from(child.id())
-            .ok()
-            .and_then(rustix::process::Pid::from_raw);
-        if let Some(pid) = pid {
-            rustix::process::kill_process(pid, rustix::process::Signal::TERM)
-                .map_err(Failure::failed)?;
-        }
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            if let Some(status) = child.try_wait().map_err(Failure::failed)? {
-                if status.success() {
-                    return Ok(());
-                }
-                let log = self.end_of_log();
-                return Err(Failure::failed(format!(
-                    "{} exited with {status}:\n{log}",
-                    self.name
-                )));
-            }
-            if Instant::now() > deadline {
-                child.kill().map_err(Failure::failed)?;
-                let log = self.end_of_log();
-                return Err(Failure::failed(format!(
-                    "{} did not exit within {} s of SIGTERM:\n{log}",
-                    self.name,
-                    DEADLINE.as_secs()
-                )));
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
-    /// The exit code, if the process has exited on its own. It then counts as stopped.
-    pub fn take_exit_code(&mut self) -> Option<i32> {
-        let code = self.child.as_mut()?.try_wait().ok()??.code()?;
-        self.child = None;
-        Some(code)
-    }
-
-    /// Checks that the process has not exited on its own.
-    ///
-    /// # Errors
-    /// Fails with the end of its log if it has.
-    pub fn must_run(&mut self) -> Result<(), Failure> {
-        let ended = match &mut self.child {
-            Some(child) => child.try_wait().map_err(Failure::failed)?,
-            None => return Ok(()),
-        };
-        match ended {
-            None => Ok(()),
-            Some(status) => {
-                let log = self.end_of_log();
-                Err(Failure::failed(format!(
-                    "{} exited with {status}:\n{log}",
-                    self.name
-                )))
-            }
-        }
-    }
-
-    fn end_of_log(&self) -> String {
-        let text = fs::read_to_string(&self.log).unwrap_or_default();
-        let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(12)..].join("\n")
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
-            // Errors are ignored, because the run is ending, most likely with an error of its own.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
+#[allow(clippy::cast_possible_truncation, reason = "a cluster is small")]
 impl LocalCluster {
-    /// Chooses ports and writes certificates and configuration files, but starts no process.
-    /// `program` is the path of the `tollgate` binary.
+    /// Prepares `nodes` nodes and two edges with the default settings, but starts no process.
     ///
     /// # Errors
     /// Fails if the ports cannot be reserved or a file cannot be written.
-    pub fn prepare(dir: &Path, program: &Path) -> Result<Self, Failure> {
-        Self::prepare_nodes(dir, program, NODES)
-    }
-
-    /// Does the same as [`Self::prepare`] for a cluster of `nodes` nodes.
-    ///
-    /// # Errors
-    /// Fails if the ports cannot be reserved or a file cannot be written.
-    pub fn prepare_nodes(dir: &Path, program: &Path, nodes: usize) -> Result<Self, Failure> {
-        fs::create_dir_all(dir.join("data"))
-            .map_err(|e| Failure::failed(format!("{}: {e}", dir.display())))?;
-        certs::make(&Certs {
-            dir: dir.join("tls"),
-            cluster: CLUSTER.to_owned(),
-            node: (1..=nodes as u64).collect(),
-            edge: (1..=EDGES).map(|edge| format!("edge-{edge}")).collect(),
-            admin: vec!["admin".to_owned()],
-            host: vec!["localhost".to_owned(), "127.0.0.1".to_owned()],
-            days: 30,
-            ..Certs::default()
-        })?;
-        let ports =
-            Ports::claim(2 * nodes + EDGES).map_err(|error| Failure::failed(error.to_string()))?;
-        let (quic, tcp) = ports.addresses().split_at(nodes);
-        let (admin, http) = tcp.split_at(nodes);
-        let (quic, admin, http) = (quic.to_vec(), admin.to_vec(), http.to_vec());
-        let mut this = Self {
-            dir: dir.to_owned(),
+    pub fn prepare(dir: &Path, program: &Path, nodes: u64) -> Result<Self, Failure> {
+        fs::create_dir_all(dir.join("data")).map_err(at(dir))?;
+        let mut cluster = Self {
+            dir: dir.canonicalize().map_err(at(dir))?,
             program: program.to_owned(),
-            quic,
-            admin,
-            http,
-            ports: vec![ports],
+            founders: Vec::new(),
             nodes: Vec::new(),
-            edges: Vec::new(),
+            edges: Ports::claim(EDGES as usize).map_err(Failure::failed)?,
         };
-        for (i, node) in (1..=nodes).enumerate() {
-            let text = node_config(node, this.quic[i], this.admin[i], &this.quic);
-            let process = this.process(&format!("node-{node}"), "server", &text)?;
-            this.nodes.push(process);
+        for _ in 0..nodes {
+            let id = cluster.add_node()?;
+            cluster.founders.push((id, cluster.node(id).quic));
         }
-        for edge in 1..=EDGES {
-            let text = edge_config(edge, this.http[edge - 1], &this.quic);
-            let process = this.process(&format!("edge-{edge}"), "edge", &text)?;
-            this.edges.push(process);
+        let edges = (1..=EDGES).map(Name::Edge);
+        for name in (1..=nodes).map(Name::Node).chain(edges) {
+            cluster.configure(name, &cluster.founders, "")?;
         }
-        Ok(this)
+        Ok(cluster)
     }
 
-    /// Prepares one more node and returns its number. Once it is started, the node waits to be
-    /// added to the cluster. No other configuration file mentions it.
+    /// Gives the next node its ports and its certificate, and returns its id.
     ///
     /// # Errors
     /// Fails if the ports cannot be reserved or a file cannot be written.
-    pub fn prepare_extra_node(&mut self) -> Result<u64, Failure> {
-        let node = self.nodes.len() + 1;
-        certs::make(&Certs {
-            dir: self.dir.join("tls"),
-            cluster: CLUSTER.to_owned(),
-            node: vec![node as u64],
-            host: vec!["localhost".to_owned(), "127.0.0.1".to_owned()],
-            days: 30,
-            ..Certs::default()
-        })?;
-        let ports = Ports::claim(2).map_err(|error| Failure::failed(error.to_string()))?;
-        let (quic, admin) = (ports.addresses()[0], ports.addresses()[1]);
-        let text = node_config(node, quic, admin, &self.quic);
-        let process = self.process(&format!("node-{node}"), "server", &text)?;
-        self.ports.push(ports);
-        self.quic.push(quic);
-        self.admin.push(admin);
-        self.nodes.push(process);
-        Ok(node as u64)
+    pub fn add_node(&mut self) -> Result<u64, Failure> {
+        self.nodes.push(Ports::claim(3).map_err(Failure::failed)?);
+        let id = self.nodes.len() as u64;
+        certificates(&self.dir.join("tls"), vec![id], false).map(|()| id)
     }
 
-    /// Makes an edge connect to the nodes at other addresses, such as proxies, from its next start.
-    ///
-    /// # Errors
-    /// Fails if the configuration file cannot be written.
-    pub fn reroute(&self, edge: usize, nodes: &[SocketAddr]) -> Result<(), Failure> {
-        let text = edge_config(edge, self.http[edge - 1], nodes);
-        self.write(&format!("edge-{edge}"), &text).map(drop)
-    }
-
-    /// Makes the nodes connect to each other at other addresses, such as proxies. It takes
-    /// effect at their next start.
-    ///
-    /// # Errors
-    /// Fails if a configuration file cannot be written.
-    pub fn reroute_nodes(&self, nodes: &[SocketAddr]) -> Result<(), Failure> {
-        for (i, node) in (1..=self.quic.len()).enumerate() {
-            let text = node_config(node, self.quic[i], self.admin[i], nodes);
-            self.write(&format!("node-{node}"), &text)?;
+    /// The addresses of a node.
+    #[must_use]
+    pub fn node(&self, id: u64) -> Addresses {
+        let addresses = self.nodes[id as usize - 1].addresses();
+        Addresses {
+            quic: addresses[0],
+            admin: addresses[1],
+            metrics: addresses[2],
         }
-        Ok(())
     }
 
-    fn write(&self, name: &str, config: &str) -> Result<PathBuf, Failure> {
-        let path = self.dir.join(format!("{name}.toml"));
-        fs::write(&path, config)
-            .map_err(|e| Failure::failed(format!("{}: {e}", path.display())))?;
-        Ok(path)
+    /// The HTTP addresses of the edges.
+    #[must_use]
+    pub fn edges(&self) -> &[SocketAddr] {
+        self.edges.addresses()
     }
 
-    fn process(&self, name: &str, command: &'static str, config: &str) -> Result<Process, Failure> {
-        let config = self.write(name, config)?;
-        let log = self.dir.join(format!("{name}.log"));
-        let program = self.program.clone();
-        Ok(Process {
-            program,
-            name: name.to_owned(),
-            config,
-            log,
-            command,
-            options: Vec::new(),
-            child: None,
+    /// The address at which a process speaks plain HTTP.
+    #[must_use]
+    pub fn http(&self, name: Name) -> SocketAddr {
+        match name {
+            Name::Node(id) => self.node(id).metrics,
+            Name::Edge(id) => self.edges()[id as usize - 1],
+        }
+    }
+
+    /// Writes the file that a process reads at its next start. It reaches the nodes at `members`,
+    /// which may be proxies. `settings` are further lines for the top level of a node's file, or
+    /// for the table `[edge]`.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn configure(
+        &self,
+        name: Name,
+        members: &[(u64, SocketAddr)],
+        settings: &str,
+    ) -> Result<(), Failure> {
+        let list = |id_field: &str, address_field: &str| {
+            let member = |(id, address): &(u64, SocketAddr)| {
+                format!("  {{ {id_field} = {id}, {address_field} = \"{address}\" }},\n")
+            };
+            members.iter().map(member).collect::<String>()
+        };
+        let (own, http) = (name.certificate(), self.http(name));
+        let own_settings = match name {
+            Name::Node(id) => format!(
+                "node = {id}\ndata_dir = \"data/{name}\"\npepper.file = \"tls/pepper\"\n\
+                 listen = {{ quic = \"{}\", admin = \"{}\", metrics = \"{http}\" }}\n\
+                 member = [\n{}]",
+                self.node(id).quic,
+                self.node(id).admin,
+                list("node", "quic")
+            ),
+            Name::Edge(_) => format!(
+                "[http]\nlisten = \"{http}\"\n\n[edge]\njournal = \"data/{name}.journal\"\n\
+                 nodes = [\n{}]",
+                list("id", "address")
+            ),
+        };
+        let text = format!(
+            "{own_settings}\ncluster = \"{CLUSTER}\"\n\
+             tls = {{ ca = \"tls/ca.pem\", certificate = \"tls/{own}.pem\", key = \"tls/{own}.key\" }}\n\
+             {settings}\n"
+        );
+        let path = self.file(name, "toml");
+        fs::write(&path, text).map_err(at(&path))
+    }
+
+    /// A file of a process, such as its `log` or its `toml`.
+    #[must_use]
+    pub fn file(&self, name: Name, extension: &str) -> PathBuf {
+        self.dir.join(format!("{name}.{extension}"))
+    }
+
+    /// The data directory of a node, or the journal of an edge.
+    #[must_use]
+    pub fn data(&self, name: Name) -> PathBuf {
+        self.dir.join(match name {
+            Name::Node(_) => format!("data/{name}"),
+            Name::Edge(_) => format!("data/{name}.journal"),
         })
     }
 
-    /// A node by its number, from 1.
-    pub fn node(&mut self, node: u64) -> &mut Process {
-        let index = usize::try_from(node).unwrap_or(0).saturating_sub(1);
-        &mut self.nodes[index]
-    }
-
-    /// The process id of a node, from 1, while it runs.
+    /// The arguments with which a `tollgate` binary runs as this process.
     #[must_use]
-    pub fn pid(&self, node: usize) -> Option<u32> {
-        self.nodes.get(node.checked_sub(1)?)?.pid()
+    pub fn arguments(&self, name: Name) -> [String; 3] {
+        let command = match name {
+            Name::Node(_) => "server",
+            Name::Edge(_) => "edge",
+        };
+        let config = self.file(name, "toml");
+        [command, "--config", &config.to_string_lossy()].map(str::to_owned)
     }
 
-    /// All nodes.
-    pub fn nodes(&mut self) -> &mut [Process] {
-        &mut self.nodes
+    /// Starts a process with further `options` on its command line.
+    ///
+    /// # Errors
+    /// Fails like [`Process::start`].
+    pub fn start(&self, name: Name, options: &[&str]) -> Result<Process, Failure> {
+        let (mut command, log) = (
+            clean_command(&self.program, &self.dir),
+            self.file(name, "log"),
+        );
+        command.args(self.arguments(name)).args(options);
+        Process::start(&name.to_string(), &mut command, &log, None)
     }
 
-    /// All edges.
-    pub fn edges(&mut self) -> &mut [Process] {
-        &mut self.edges
-    }
-
-    /// The connection settings for the cluster's admin API.
-    #[must_use]
-    pub fn admin_args(&self) -> Admin {
+    /// The settings of a client of the admin API that tries these nodes in order.
+    pub fn admin(&self, nodes: impl IntoIterator<Item = u64>) -> Admin {
         Admin {
-            addr: self.admin.clone(),
+            addr: nodes.into_iter().map(|id| self.node(id).admin).collect(),
             tls_dir: self.dir.join("tls"),
             admin: "admin".to_owned(),
         }
     }
 
-    /// Checks that no process has exited on its own.
-    ///
-    /// # Errors
-    /// Fails with the end of the log of the first one that has.
-    pub fn must_run(&mut self) -> Result<(), Failure> {
-        self.nodes
-            .iter_mut()
-            .chain(&mut self.edges)
-            .try_for_each(Process::must_run)
+    /// The admin addresses of these nodes, as `--addr` takes them.
+    pub fn addr(&self, nodes: impl IntoIterator<Item = u64>) -> String {
+        let addresses = self.admin(nodes).addr.into_iter();
+        let addresses: Vec<String> = addresses.map(|address| address.to_string()).collect();
+        addresses.join(",")
     }
-}
-
-fn node_config(node: usize, quic: SocketAddr, admin: SocketAddr, all: &[SocketAddr]) -> String {
-    let members: String = all
-        .iter()
-        .enumerate()
-        .map(|(i, quic)| format!("\n[[member]]\nnode = {}\nquic = \"{quic}\"\n", i + 1))
-        .collect();
-    format!(
-        "cluster = \"{CLUSTER}\"\nnode = {node}\ndata_dir = \"data/node-{node}\"\n\n\
-         [listen]\nquic = \"{quic}\"\nadmin = \"{admin}\"\n\n\
-         [tls]\nca = \"tls/ca.pem\"\ncertificate = \"tls/node-{node}.pem\"\nkey = \"tls/node-{node}.key\"\n\n\
-         [pepper]\nfile = \"tls/pepper\"\n{members}"
-    )
-}
-
-fn edge_config(edge: usize, http: SocketAddr, nodes: &[SocketAddr]) -> String {
-    let nodes: String = nodes
-        .iter()
-        .enumerate()
-        .map(|(i, quic)| format!("  {{ id = {}, address = \"{quic}\" }},\n", i + 1))
-        .collect();
-    format!(
-        "[http]\nlisten = \"{http}\"\n\n[edge]\ncluster = \"{CLUSTER}\"\nnodes = [\n{nodes}]\n\
-         journal = \"data/edge-{edge}.journal\"\n\n[edge.tls]\nca = \"tls/ca.pem\"\n\
-         certificate = \"tls/edge-edge-{edge}.pem\"\nkey = \"tls/edge-edge-{edge}.key\"\n"
-    )
 }

@@ -1,16 +1,15 @@
 //! The command `chaos campaign`.
 
-use super::find_binary;
+use super::{BUILD_OLDER, execute, find_binary, show};
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
-use tollgate::chaos::report::{Report, Status, Verdict};
+use tollgate::chaos::report::Verdict;
 use tollgate::local_cluster::folder;
 use tollgate::output::Failure;
-use tollgate_jepsen::chaos::campaign::schedule::{self, Kind};
-use tollgate_jepsen::chaos::campaign::{self, Options, Plant};
+use tollgate_jepsen::chaos::campaign;
+use tollgate_jepsen::chaos::run::{Options, Plant};
+use tollgate_jepsen::chaos::schedule::Kind;
 
 /// The longest campaign. The runner keeps every request in memory, which takes 40 MB an hour.
 const DURATION_MAX: Duration = Duration::from_secs(12 * 3_600);
@@ -96,41 +95,28 @@ impl Campaign {
     /// Runs the command, and returns true if every promise held.
     pub(crate) fn run(&self) -> Result<bool, Failure> {
         let kinds = &self.faults.kinds;
+        let schedule = campaign::generate(self.seed, self.nodes, self.duration, kinds);
         if self.dry_run {
-            for episode in schedule::generate(self.seed, self.nodes, self.duration, kinds) {
+            for episode in &schedule.episodes {
                 print!("{episode}");
             }
             return Ok(true);
         }
-        let help = "run `cargo build --release` or pass --binary PATH";
-        let binary = find_binary(self.binary.as_deref(), "tollgate", help)?;
-        let help = "run `cargo build --release -p tollgate-jepsen --features older-versions` or pass --from PATH";
         let older = kinds
             .contains(&Kind::Upgrade)
-            .then(|| find_binary(self.from.as_deref(), "tollgate-version-2", help));
+            .then(|| find_binary(self.from.as_deref(), "tollgate-version-2", BUILD_OLDER));
         let options = Options {
             seed: self.seed,
-            nodes: self.nodes,
-            duration: self.duration,
-            faults: kinds.clone(),
+            schedule,
+            refunds: false,
             plant: self.plant,
-            binary,
+            binary: find_binary(self.binary.as_deref(), "tollgate", super::BUILD)?,
             older: older.transpose()?,
             dir: folder(self.out.as_deref(), "campaign")?.0,
             replay: self.replay(),
-            tell: Arc::new(|line| eprintln!("{line}")),
+            tell: |line| eprintln!("{line}"),
         };
-        let runtime = tokio::runtime::Runtime::new().map_err(Failure::failed)?;
-        let report = runtime.block_on(async {
-            let mut terminate = signal(SignalKind::terminate()).map_err(Failure::failed)?;
-            let interrupted = async {
-                tokio::select! {
-                    _ = tokio::signal::ctrl_c() => {}
-                    _ = terminate.recv() => {}
-                }
-            };
-            campaign::run(&options, interrupted).await
-        })?;
+        let report = execute(&options)?.report;
         show(&report);
         println!("again: {}", report.replay.join(" "));
         println!("report: {}", options.dir.join("report.html").display());
@@ -157,38 +143,5 @@ impl Campaign {
             .into_iter()
             .chain(flags.flatten())
             .collect()
-    }
-}
-
-fn show(report: &Report) {
-    let verdict = match report.verdict() {
-        Verdict::Passed => "PASSED",
-        Verdict::Failed => "FAILED",
-        Verdict::Inconclusive => "INCONCLUSIVE",
-    };
-    let (requests, faults) = (report.traffic.total(), report.faults.len());
-    println!(
-        "{verdict}: {requests} requests and {faults} faults in {} s",
-        report.duration_ms / 1_000
-    );
-    for problem in &report.problems {
-        println!("{problem}");
-    }
-    for property in &report.properties {
-        let status = match property.status {
-            Status::Held => "held",
-            Status::Violated => "BROKEN",
-            Status::Untested => "untested",
-        };
-        println!(
-            "  {status:<9} {}\n            {}",
-            property.name, property.measured
-        );
-        for violation in &property.violations {
-            println!(
-                "            - {}",
-                violation.evidence.replace('\n', "\n              ")
-            );
-        }
     }
 }

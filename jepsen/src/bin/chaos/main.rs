@@ -12,20 +12,22 @@
 mod campaign;
 
 use clap::{Args, Parser, Subcommand};
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
+use tollgate::chaos::report::{Property, Report, Status, Verdict};
+use tollgate::harness::process::at;
 use tollgate::local_cluster::folder;
 use tollgate::output::Failure;
-use tollgate_jepsen::chaos::checker::Finding;
-use tollgate_jepsen::chaos::plan::Plan;
-use tollgate_jepsen::chaos::run::{Options, Verdict};
-use tollgate_jepsen::chaos::{kept, scenarios};
+use tollgate_jepsen::chaos::run::{self, Finished, Options};
+use tollgate_jepsen::chaos::schedule::Schedule;
+use tollgate_jepsen::chaos::{checker, saved, scenarios};
 
-/// Timelines up to so many lines are printed; longer ones are in the run's folder.
-const TIMELINE_LINES_SHOWN: usize = 80;
+const BUILD: &str = "run `cargo build --release` or pass --binary PATH";
+const BUILD_OLDER: &str =
+    "run `cargo build --release -p tollgate-jepsen --features older-versions` or pass --from PATH";
 
 /// Run a local Tollgate cluster under load, inject faults, and check that its promises hold.
 #[derive(Debug, Parser)]
@@ -141,7 +143,7 @@ enum Command {
     },
     /// Check the saved results of an earlier run again.
     Check {
-        /// Directory of the run, which contains `history.tsv` and `evidence.json`.
+        /// Directory of the run, which contains `requests.tsv` and `evidence.json`.
         dir: PathBuf,
     },
 }
@@ -178,125 +180,178 @@ fn main() -> ExitCode {
     }
 }
 
+/// Runs the command, and returns true if every promise held.
 fn decide(cli: &Cli) -> Result<bool, Failure> {
-    match &cli.command {
-        Command::Campaign(campaign) => campaign.run(),
-        Command::Run { kills, common } => {
-            let plan = Plan::new(common.seed, *kills);
-            play(
+    let mut older = None;
+    let (common, command, schedule) = match &cli.command {
+        Command::Campaign(campaign) => return campaign.run(),
+        Command::Check { dir } => return check(dir),
+        Command::Plan { seed, kills } => {
+            print_plan(&scenarios::kills_and_cuts(*seed, *kills));
+            return Ok(true);
+        }
+        Command::Run { kills, common } => (
+            common,
+            format!("run --kills {kills}"),
+            scenarios::kills_and_cuts(common.seed, *kills),
+        ),
+        Command::Takeover { rounds, common } => (
+            common,
+            format!("takeover --rounds {rounds}"),
+            scenarios::takeover(*rounds),
+        ),
+        Command::Cut { rounds, common } => (
+            common,
+            format!("cut --rounds {rounds}"),
+            scenarios::cut(*rounds),
+        ),
+        Command::Rejoin { rounds, common } => (
+            common,
+            format!("rejoin --rounds {rounds}"),
+            scenarios::rejoin(*rounds),
+        ),
+        Command::Restart { rounds, common } => (
+            common,
+            format!("restart --rounds {rounds}"),
+            scenarios::restart(*rounds),
+        ),
+        Command::Replace { common } => (common, "replace".to_owned(), scenarios::replace()),
+        Command::PartialPartition { common } => (
+            common,
+            "partial-partition".to_owned(),
+            scenarios::partial_partition(),
+        ),
+        Command::Healthy { seconds, common } => (
+            common,
+            format!("healthy --seconds {seconds}"),
+            scenarios::healthy(Duration::from_secs(*seconds)),
+        ),
+        Command::Outage { seconds, common } => (
+            common,
+            format!("outage --seconds {seconds}"),
+            scenarios::outage(*seconds),
+        ),
+        Command::Upgrade { from, common } => {
+            let from = older.insert(find_binary(
+                from.as_deref(),
+                "tollgate-version-1",
+                BUILD_OLDER,
+            )?);
+            (
                 common,
-                &format!("run --kills {kills}"),
-                |options| async move { scenarios::full(options, &plan).await },
+                format!("upgrade --from {}", from.display()),
+                scenarios::upgrade(),
             )
         }
-        Command::Plan { seed, kills } => {
-            let plan = Plan::new(*seed, *kills);
-            for (round, number) in plan.rounds.iter().zip(1..) {
-                println!("{number:>4}  {round}");
-            }
-            println!("{} rounds, {} kills", plan.rounds.len(), plan.kills());
-            Ok(true)
-        }
-        Command::Takeover { rounds, common } => {
-            play(common, &format!("takeover --rounds {rounds}"), |options| {
-                scenarios::takeover(options, *rounds)
-            })
-        }
-        Command::Cut { rounds, common } => {
-            play(common, &format!("cut --rounds {rounds}"), |options| {
-                scenarios::cut(options, *rounds)
-            })
-        }
-        Command::Rejoin { rounds, common } => {
-            play(common, &format!("rejoin --rounds {rounds}"), |options| {
-                scenarios::rejoin(options, *rounds)
-            })
-        }
-        Command::Replace { common } => play(common, "replace", scenarios::replace),
-        Command::PartialPartition { common } => {
-            play(common, "partial-partition", scenarios::partial_partition)
-        }
-        Command::Healthy { seconds, common } => {
-            play(common, &format!("healthy --seconds {seconds}"), |options| {
-                scenarios::healthy(options, Duration::from_secs(*seconds))
-            })
-        }
-        Command::Restart { rounds, common } => {
-            play(common, &format!("restart --rounds {rounds}"), |options| {
-                scenarios::restart(options, *rounds)
-            })
-        }
-        Command::Upgrade { from, common } => {
-            let help = "run `cargo build --release -p tollgate-jepsen --features older-versions` or pass --from PATH";
-            let older = find_binary(from.as_deref(), "tollgate-version-1", help)?;
-            let command = format!("upgrade --from {}", older.display());
-            play(common, &command, |options| {
-                scenarios::upgrade(options, older)
-            })
-        }
-        Command::Outage { seconds, common } => {
-            play(common, &format!("outage --seconds {seconds}"), |options| {
-                scenarios::outage(options, Duration::from_secs(*seconds))
-            })
-        }
-        Command::Check { dir } => {
-            let findings = kept::judge_again(dir)
-                .map_err(|e| Failure::usage(format!("{}: {e}", dir.display())))?;
-            findings.iter().for_each(show);
-            Ok(findings.iter().all(|finding| finding.violated == 0))
-        }
-    }
+    };
+    play(common, &command, schedule, older)
 }
 
-/// Runs a scenario and shows its verdict; whether all held.
-fn play<F>(
+fn check(dir: &Path) -> Result<bool, Failure> {
+    let saved = saved::read(dir).map_err(|e| Failure::usage(format!("{}: {e}", dir.display())));
+    let (evidence, requests) = saved?;
+    let report = checker::judge(&checker::Run::new(&evidence, &requests));
+    show_properties(&report);
+    Ok(report.verdict() == Verdict::Passed)
+}
+
+fn print_plan(schedule: &Schedule) {
+    let mut kills = 0;
+    for (episode, number) in schedule.episodes.iter().zip(1..) {
+        println!("{number:>4}  after {} ms", episode.calm_ms);
+        for step in &episode.steps {
+            println!(
+                "        at {} ms for {} ms: {:?}",
+                step.after_ms, step.lasts_ms, step.fault
+            );
+            kills += step.fault.kills();
+        }
+    }
+    println!("{} rounds, {kills} kills", schedule.episodes.len());
+}
+
+/// Runs a scenario and shows its verdict.
+fn play(
     common: &Common,
     command: &str,
-    scenario: impl FnOnce(Options) -> F,
-) -> Result<bool, Failure>
-where
-    F: Future<Output = Result<Verdict, Failure>>,
-{
-    let help = "run `cargo build --release` or pass --binary PATH";
-    let binary = find_binary(common.binary.as_deref(), "tollgate", help)?;
-    let (dir, temporary) = folder(common.dir.as_deref(), "chaos")?;
-    let options = Options {
+    schedule: Schedule,
+    older: Option<PathBuf>,
+) -> Result<bool, Failure> {
+    let binary = find_binary(common.binary.as_deref(), "tollgate", BUILD)?;
+    let (dir, is_temporary) = folder(common.dir.as_deref(), "chaos")?;
+    let refund = if common.refund { " --refund" } else { "" };
+    let replay = format!("chaos {command} --seed {}{refund}", common.seed);
+    let finished = execute(&Options {
         seed: common.seed,
-        binary,
-        dir: dir.clone(),
-        tell: Arc::new(|line| eprintln!("{line}")),
-        fresh: 0,
+        schedule,
         refunds: common.refund,
+        plant: None,
+        binary,
+        older,
+        dir: dir.clone(),
+        replay: replay.split(' ').map(str::to_owned).collect(),
+        tell: |line| eprintln!("{line}"),
+    })?;
+    show(&finished.report);
+    println!("datagrams: {:?}\nagain: {replay}", finished.datagrams);
+    let line = |(at_us, what): &(u64, String)| {
+        format!(
+            "{:>9.3} s  {what}\n",
+            Duration::from_micros(*at_us).as_secs_f64()
+        )
     };
-    let runtime = tokio::runtime::Runtime::new().map_err(Failure::failed)?;
-    let scenario = scenario(options);
-    let outcome = runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate()).map_err(Failure::failed)?;
-        tokio::select! {
-            verdict = scenario => verdict,
-            _ = tokio::signal::ctrl_c() => Err(Failure::failed("interrupted: every process was ended")),
-            _ = terminate.recv() => Err(Failure::failed("terminated: every process was ended")),
-        }
-    });
-    let verdict = match outcome {
-        Ok(verdict) => verdict,
-        Err(failure) => {
-            let message = format!(
-                "{}\nlogs and data are kept in {}",
-                failure.message,
-                dir.display()
-            );
-            return Err(Failure { message, ..failure });
-        }
-    };
-    report(common, command, &dir, &verdict)?;
-    if verdict.holds && temporary {
-        std::fs::remove_dir_all(&dir)
-            .map_err(|e| Failure::failed(format!("{}: {e}", dir.display())))?;
-    } else {
-        println!("history, evidence, logs and data: {}", dir.display());
+    let timeline: String = finished.timeline.iter().map(line).collect();
+    std::fs::write(dir.join("timeline.txt"), timeline).map_err(at(&dir))?;
+    if let Some(path) = &common.json {
+        let json =
+            json!({ "command": command, "seed": common.seed, "verdict": verdict(&finished) });
+        std::fs::write(path, format!("{json:#}")).map_err(at(path))?;
     }
-    Ok(verdict.holds)
+    let holds = finished.report.verdict() == Verdict::Passed;
+    if holds && is_temporary {
+        std::fs::remove_dir_all(&dir).map_err(at(&dir))?;
+    } else {
+        println!("report, evidence, logs and data: {}", dir.display());
+    }
+    finished.failure.map_or(Ok(holds), Err)
+}
+
+/// The verdict as `--json` has it. A promise that could not be tested counts as violated once.
+fn verdict(finished: &Finished) -> Value {
+    let finding = |it: &Property| {
+        let untested = (it.status == Status::Untested).then_some(&it.measured);
+        let violations = it.violations.iter().map(|violation| &violation.evidence);
+        json!({
+            "promise": it.name,
+            "measured": it.measured,
+            "violated": it.violation_count + u64::from(untested.is_some()),
+            "violations": violations.chain(untested).collect::<Vec<_>>(),
+        })
+    };
+    let (report, timeline) = (&finished.report, finished.timeline.iter());
+    json!({
+        "findings": report.properties.iter().map(finding).collect::<Value>(),
+        "holds": report.verdict() == Verdict::Passed,
+        "timeline": timeline.map(|(at_us, what)| json!({ "at_us": at_us, "what": what.trim() })).collect::<Value>(),
+        "datagrams": finished.datagrams,
+        "seconds": report.duration_ms / 1_000,
+        "operations": report.traffic.total(),
+    })
+}
+
+/// Plays a schedule until it is over, or until Ctrl-C or SIGTERM.
+fn execute(options: &Options) -> Result<Finished, Failure> {
+    let runtime = tokio::runtime::Runtime::new().map_err(Failure::failed)?;
+    runtime.block_on(async {
+        let mut terminate = signal(SignalKind::terminate()).map_err(Failure::failed)?;
+        let interrupted = async {
+            tokio::select! {
+                _ = tokio::signal::ctrl_c() => {}
+                _ = terminate.recv() => {}
+            }
+        };
+        run::run(options, interrupted).await
+    })
 }
 
 /// Returns the `given` binary, or else the one called `name` next to this program.
@@ -319,89 +374,33 @@ fn find_binary(given: Option<&Path>, name: &str, help: &str) -> Result<PathBuf, 
     }
 }
 
-fn report(common: &Common, command: &str, dir: &Path, verdict: &Verdict) -> Result<(), Failure> {
-    let broken = verdict
-        .findings
-        .iter()
-        .filter(|finding| finding.violated > 0)
-        .count();
-    let Verdict {
-        seconds,
-        operations,
-        ..
-    } = verdict;
-    println!(
-        "{}: {} of {} promises held, over {operations} checks in {seconds} s",
-        if verdict.holds { "HOLDS" } else { "BROKEN" },
-        verdict.findings.len() - broken,
-        verdict.findings.len()
-    );
-    // What broke stands first.
-    verdict
-        .findings
-        .iter()
-        .filter(|finding| finding.violated > 0)
-        .for_each(show);
-    verdict
-        .findings
-        .iter()
-        .filter(|finding| finding.violated == 0)
-        .for_each(show);
-    let datagrams = verdict
-        .datagrams
-        .iter()
-        .map(|(what, count)| format!("{count} {what}"));
-    println!("datagrams: {}", datagrams.collect::<Vec<_>>().join(", "));
-    println!(
-        "again: cargo run --release -p tollgate-jepsen --features chaos --bin chaos -- {command} --seed {}{}",
-        common.seed,
-        if common.refund { " --refund" } else { "" }
-    );
-    let lines: Vec<String> = verdict
-        .timeline
-        .iter()
-        .map(|deed| {
-            format!(
-                "{:>9}.{:03} s  {}",
-                deed.at_us / 1_000_000,
-                deed.at_us / 1_000 % 1_000,
-                deed.what
-            )
-        })
-        .collect();
-    if lines.len() <= TIMELINE_LINES_SHOWN {
-        println!("what was done:\n{}", lines.join("\n"));
-    }
-    let failed = |path: &Path, e: &dyn std::fmt::Display| {
-        Failure::failed(format!("{}: {e}", path.display()))
-    };
-    let timeline = dir.join("timeline.txt");
-    std::fs::write(&timeline, lines.join("\n")).map_err(|e| failed(&timeline, &e))?;
-    if let Some(path) = &common.json {
-        let json = serde_json::json!({
-            "command": command,
-            "seed": common.seed,
-            "verdict": verdict,
-        });
-        let text = serde_json::to_string_pretty(&json).map_err(|e| failed(path, &e))?;
-        std::fs::write(path, text).map_err(|e| failed(path, &e))?;
-    }
-    Ok(())
+fn show(report: &Report) {
+    let verdict = format!("{:?}", report.verdict()).to_uppercase();
+    let (requests, faults) = (report.traffic.total(), report.faults.len());
+    let seconds = report.duration_ms / 1_000;
+    println!("{verdict}: {requests} requests and {faults} faults in {seconds} s");
+    show_properties(report);
 }
 
-fn show(finding: &Finding) {
-    let word = if finding.violated == 0 {
-        "held  "
-    } else {
-        "BROKEN"
-    };
-    println!("  {word}  {}", finding.promise);
-    println!("          {}", finding.measured);
-    for violation in &finding.violations {
-        println!("          - {}", violation.replace('\n', "\n            "));
+fn show_properties(report: &Report) {
+    for problem in &report.problems {
+        println!("{problem}");
     }
-    let shown = u64::try_from(finding.violations.len()).unwrap_or(u64::MAX);
-    if finding.violated > shown {
-        println!("          - and {} more", finding.violated - shown);
+    for property in &report.properties {
+        let status = match property.status {
+            Status::Held => "held",
+            Status::Violated => "BROKEN",
+            Status::Untested => "untested",
+        };
+        println!("  {status:<9} {}", property.name);
+        println!("            {}", property.measured);
+        for violation in &property.violations {
+            let evidence = violation.evidence.replace('\n', "\n              ");
+            println!("            - {evidence}");
+        }
+        let more = property.violation_count - property.violations.len() as u64;
+        if more > 0 {
+            println!("            - and {more} more");
+        }
     }
 }

@@ -6,48 +6,47 @@
 //! (`hasty`). Meanwhile it kills the Raft leader and later an issuer with `kill -9`, raises a quota
 //! and revokes a key. The seed determines when the nodes are killed.
 //!
-//! The verdict compares what clients were told with the durable ledger, and does not rely on any
-//! state in between. [`story`] defines the scenario, and [`verdict`] defines what must hold.
+//! It sends the load and records the answers with the parts of `tollgate chaos`. The verdict
+//! compares those answers with the durable ledger, and does not rely on any state in between.
+//! `story` defines the scenario, and `verdict` defines what must hold.
 
-pub mod story;
-pub mod verdict;
+mod cluster;
+mod story;
+mod verdict;
 
-use crate::admin::client::AdminClient;
 use crate::admin::responses::{self, Accounts};
+use crate::chaos::load::{Edge, Load, Pace};
+use crate::chaos::observed::{KeyIndex, millis};
 use crate::cli::args::Demo;
 use crate::cli::output::{Failure, OutputFormat, TaskProgress, say, show};
-use crate::harness::load::{self, Check, Client, Tally};
-use crate::harness::local_cluster::{DEADLINE, LocalCluster, folder};
+use crate::harness::load;
+use crate::harness::local_cluster::{NODES, Name, folder};
+use crate::harness::process::at;
+use cluster::{ASK_EVERY, Cluster, DEADLINE, WRONG_CLOCK, read_status, slots_of};
+use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use story::{Kills, Story};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tollgate_api::cluster::NodeStatus;
 use verdict::{Figures, RateLimited, Takeover, Verdict};
 
-/// The number of connections that replay the log, across both edges.
+/// The log is replayed as fast as this many connections get their answers.
 const LOG_CONNECTIONS: usize = 16;
 
-/// The number of connections of the `hot` customer, across both edges.
-const HOT_CONNECTIONS: usize = 4;
+/// The connections and the checks per second of the `hot` customer. This stays below the machine's
+/// capacity, because all processes share it and a leader that gets no CPU time is rightly replaced.
+const HOT: (usize, u32) = (4, 5_000);
 
-/// The checks per second of the `hot` customer. This stays below the machine's capacity, because
-/// all processes share it and a leader that gets no CPU time is rightly replaced.
-const HOT_PER_SECOND: u32 = 5_000;
+/// The same for the `hasty` customer, which asks for several times its rate limit. With only a few
+/// connections, each check would just wait for its unit. With this many, some are refused.
+const HASTY: (usize, u32) = (128, 1_000);
 
-/// The number of connections of the `hasty` customer, across both edges. With only a few, each
-/// check would just wait for its unit. With this many, some are refused.
-const HASTY_CONNECTIONS: usize = 128;
-
-/// The checks per second of the `hasty` customer, which is several times its rate limit.
-const HASTY_PER_SECOND: u32 = 1_000;
-
-/// The polling interval while the demo waits for the cluster.
-const ASK_EVERY: Duration = Duration::from_millis(10);
+/// The longest latency that is recorded, in nanoseconds.
+const LATENCY_NS_MAX: u64 = 60_000_000_000;
 
 /// How long the edges take to forget the demand of clients that have stopped.
 const FADING: Duration = Duration::from_secs(1);
@@ -55,9 +54,6 @@ const FADING: Duration = Duration::from_secs(1);
 /// The ledger is considered stable if it has not changed for this long, which is several times the
 /// duration of a commit.
 const STILL: Duration = Duration::from_millis(300);
-
-/// The node with a wrong wall clock, and how many seconds that clock is ahead.
-const WRONG_CLOCK: (u64, u64) = (3, 90);
 
 /// How long the `hot` customer runs alone, to measure lease traffic under sustained load.
 const HOT_ALONE: Duration = Duration::from_secs(2);
@@ -75,40 +71,47 @@ pub async fn run(format: OutputFormat, args: &Demo) -> Result<(), Failure> {
             dir.display()
         ),
     );
-    let outcome = Play::start(format, args, &dir).await;
-    let (verdict, mut play) = match outcome {
-        Ok(mut play) => match play.act().await {
-            Ok(verdict) => (verdict, play),
-            Err(failure) => return Err(kept(failure, &dir)),
-        },
-        Err(failure) => return Err(kept(failure, &dir)),
+    let kept = |mut failure: Failure| {
+        let more = format!("\nlogs and data are kept in {}", dir.display());
+        failure.message.push_str(&more);
+        failure
     };
+    let mut play = Play::start(format, args, &dir).await.map_err(kept)?;
+    let verdict = play.act().await.map_err(kept)?;
     show(format, &verdict, Verdict::people)?;
     if !verdict.holds {
-        return Err(kept(
-            Failure::failed("a guarantee was violated. See the verdict above"),
-            &dir,
-        ));
+        return Err(kept(Failure::failed(
+            "a guarantee was violated. See the verdict above",
+        )));
     }
     if args.stay {
         play.stay().await?;
     }
     drop(play);
     if temporary && !args.stay {
-        std::fs::remove_dir_all(&dir)
-            .map_err(|e| Failure::failed(format!("{}: {e}", dir.display())))?;
+        std::fs::remove_dir_all(&dir).map_err(at(&dir))?;
     }
     Ok(())
 }
 
-fn ms(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+/// Prints a step with the time since the start.
+fn tell(format: OutputFormat, started: Instant, line: impl std::fmt::Display) {
+    let ms = started.elapsed().as_millis();
+    say(
+        format,
+        format!("{:>3}.{:03} s  {line}", ms / 1000, ms % 1000),
+    );
 }
 
-fn kept(mut failure: Failure, dir: &std::path::Path) -> Failure {
-    let more = format!("\nlogs and data are kept in {}", dir.display());
-    failure.message.push_str(&more);
-    failure
+async fn apply(cluster: &Cluster, toml: &str, reason: &str) -> Result<(), Failure> {
+    let file: tollgate_core::catalog::file::CatalogFile =
+        toml::from_str(toml).map_err(Failure::failed)?;
+    let body = json!({ "file": file, "reason": reason });
+    cluster
+        .admin
+        .post::<Value>("/admin/v1/apply", &[], &body)
+        .await
+        .map(drop)
 }
 
 /// The state of a running demo.
@@ -118,81 +121,59 @@ struct Play {
     format: OutputFormat,
     started: Instant,
     story: Story,
-    cluster: LocalCluster,
-    admin: AdminClient,
-    tally: Tally,
-    /// Set to stop the tasks in [`Self::loads`].
-    ends: Arc<AtomicBool>,
-    /// Customers under sustained load, by subject.
-    loads: Vec<(usize, JoinHandle<Tally>)>,
+    cluster: Cluster,
+    load: Arc<Load>,
+    /// The tasks that keep customers under sustained load.
+    sustained: JoinSet<()>,
     next_request: usize,
 }
 
 impl Play {
-    async fn start(
-        format: OutputFormat,
-        args: &Demo,
-        dir: &std::path::Path,
-    ) -> Result<Self, Failure> {
-        let started = Instant::now();
-        let story = Story::new(args.seed)?;
-        let program = std::env::current_exe().map_err(Failure::failed)?;
-        let mut cluster = LocalCluster::prepare(dir, &program)?;
+    async fn start(format: OutputFormat, args: &Demo, dir: &Path) -> Result<Self, Failure> {
+        let (started, story) = (Instant::now(), Story::new(args.seed)?);
+        let tell = |line: &str| tell(format, started, line);
+        let mut cluster = Cluster::start(dir)?;
+        let leader = cluster
+            .await_issuers(None)
+            .await?
+            .leader
+            .unwrap_or_default();
+        tell(&format!(
+            "started three nodes; node {leader} is the leader, and every slot has an issuer"
+        ));
         let (node, ahead) = WRONG_CLOCK;
-        cluster.node(node).options = vec![format!("--clock-ahead={ahead}")];
-        for node in cluster.nodes() {
-            node.start()?;
+        tell(&format!(
+            "the clock of node {node} is deliberately {ahead} s ahead"
+        ));
+        apply(&cluster, &story.file(), "the demo's customers").await?;
+        let count = story.customers.len();
+        tell(&format!(
+            "created {count} customers, each with a quota and a key"
+        ));
+        cluster.start_edges().await?;
+        tell("started two edges, each connected to every node");
+        let mut edges = Vec::new();
+        for address in cluster.local.edges() {
+            let host = address.to_string().parse().map_err(Failure::failed)?;
+            edges.push(Edge::find(&host).await?);
         }
-        let admin = AdminClient::new(&cluster.admin_args())?;
-        let tally = Tally::new(story.customers.len());
-        let mut this = Self {
+        let load = Arc::new(Load::new(edges, &story.customers, None));
+        load.observed().quotas[story.hasty].admissions = Some(Vec::new());
+        load.observed().latency = Histogram::new_with_max(LATENCY_NS_MAX, 3).ok();
+        Ok(Self {
             is_timed: !args.untimed,
             format,
             started,
             story,
             cluster,
-            admin,
-            tally,
-            ends: Arc::default(),
-            loads: Vec::new(),
+            load,
+            sustained: JoinSet::new(),
             next_request: 0,
-        };
-        let status = this.wait_for_owners(&[]).await?;
-        this.tell(format!(
-            "started three nodes; node {} is the leader, and every slot has an issuer",
-            status.leader.unwrap_or_default()
-        ));
-        this.tell(format!(
-            "the clock of node {node} is deliberately {ahead} s ahead"
-        ));
-        let file = this.story.file();
-        this.apply(&file, "the demo's customers").await?;
-        this.tell(format!(
-            "created {} customers, each with a quota and a key",
-            this.story.customers.len()
-        ));
-        for edge in this.cluster.edges() {
-            edge.start()?;
-        }
-        this.wait_for_edges().await?;
-        this.tell("started two edges, each connected to every node".to_owned());
-        Ok(this)
+        })
     }
 
     fn tell(&self, line: impl std::fmt::Display) {
-        let ms = self.started.elapsed().as_millis();
-        say(
-            self.format,
-            format!("{:>3}.{:03} s  {line}", ms / 1000, ms % 1000),
-        );
-    }
-
-    async fn apply(&self, toml: &str, reason: &str) -> Result<(), Failure> {
-        let file: tollgate_core::catalog::file::CatalogFile =
-            toml::from_str(toml).map_err(Failure::failed)?;
-        let body = json!({ "file": file, "reason": reason });
-        let _: Value = self.admin.post("/admin/v1/apply", &[], &body).await?;
-        Ok(())
+        tell(self.format, self.started, line);
     }
 
     async fn act(&mut self) -> Result<Verdict, Failure> {
@@ -206,7 +187,7 @@ impl Play {
         self.replay(quarter).await?;
         let cold = self.leases().await?.since(&before);
         self.tell("replayed a quarter of the log; most clients are new to the edges (cold)");
-        self.load(self.story.hot, HOT_CONNECTIONS, HOT_PER_SECOND);
+        self.sustain(self.story.hot, HOT);
         self.tell("customer `hot` is now sending sustained load to both edges");
         // Let the demand of the log's clients fade first, so that only `hot` is measured.
         tokio::time::sleep(FADING).await;
@@ -214,10 +195,11 @@ impl Play {
         tokio::time::sleep(HOT_ALONE).await;
         let hot = self.leases().await?.since(&before);
         let hasty_since = Instant::now();
-        self.load(self.story.hasty, HASTY_CONNECTIONS, HASTY_PER_SECOND);
+        self.sustain(self.story.hasty, HASTY);
         self.tell(format!(
-            "customer `hasty` is now sending up to {HASTY_PER_SECOND} checks a second; its \
+            "customer `hasty` is now sending up to {} checks a second; its \
              limits are {} a second and {} a day",
+            HASTY.1,
             story::RATE,
             story::WINDOWS[0].1
         ));
@@ -227,26 +209,25 @@ impl Play {
         self.replay(before_second).await?;
         takeovers.push(self.kill_issuer(second, quarter).await?);
         self.replay(self.story.requests.len()).await?;
-        self.end_loads().await?;
-        let paced = RateLimited::new(&self.tally.timed, hasty_since.elapsed());
-        for edge in self.cluster.edges() {
-            edge.stop().await?;
-        }
+        let mut observed = self.load.finish().await;
+        let admissions = observed.quotas[self.story.hasty].admissions.take();
+        let paced = RateLimited::new(&admissions.unwrap_or_default(), hasty_since.elapsed());
+        self.cluster.stop_edges()?;
         self.tell(
             "the edges shut down gracefully: they returned their units, reported usage and \
              closed their sessions",
         );
         let ledger = verdict::Ledger {
             accounts: self.final_accounts().await?,
-            usage: responses::usage(&self.admin).await?,
+            usage: responses::usage(&self.cluster.admin).await?,
         };
         // Read ledger time before the local clock, so that a slow response can only shrink the
         // difference.
-        let ledger_time = read_status(&self.admin).await?.ledger_time_ms;
+        let ledger_time = read_status(&self.cluster.admin).await?.ledger_time_ms;
         let ledger_ahead_ms = ledger_time.saturating_sub(tollgate_node::base::clock::wall().0);
         Ok(Verdict::new(
             &self.story,
-            &self.tally,
+            &observed,
             &ledger,
             Figures {
                 ledger_ahead_ms,
@@ -263,10 +244,10 @@ impl Play {
     /// units that the edges gave back.
     async fn final_accounts(&self) -> Result<Accounts, Failure> {
         let deadline = Instant::now() + DEADLINE;
-        let mut last = Accounts::read(&self.admin, None).await?;
+        let mut last = Accounts::read(&self.cluster.admin, None).await?;
         loop {
             tokio::time::sleep(STILL).await;
-            let now = Accounts::read(&self.admin, None).await?;
+            let now = Accounts::read(&self.cluster.admin, None).await?;
             if now == last || Instant::now() > deadline {
                 return Ok(now);
             }
@@ -274,67 +255,46 @@ impl Play {
         }
     }
 
-    /// Replays the next `count` requests of the log.
-    async fn replay(&mut self, count: usize) -> Result<(), Failure> {
+    /// Returns the replay of the next `count` requests of the log.
+    fn next_requests(&mut self, count: usize) -> impl Future<Output = ()> + use<> {
         let from = self.next_request;
-        let to = (from + count).min(self.story.requests.len());
-        self.next_request = to;
-        let checks: Vec<Check> = self.story.requests[from..to].to_vec();
-        let progress = Arc::new(TaskProgress::new(
-            self.format,
-            "requests replayed",
-            Some(checks.len() as u64),
-        ));
-        let told = Arc::clone(&progress);
-        let subjects = self.story.customers.len();
-        let edges = self.cluster.http.clone();
-        let advance = Arc::new(move |steps| told.advance(steps));
-        let tally = load::run(
-            &edges,
-            LOG_CONNECTIONS,
-            subjects,
-            checks.into_iter(),
-            advance,
-        )
-        .await;
-        progress.finish();
-        self.tally.merge(&tally);
+        self.next_request = (from + count).min(self.story.requests.len());
+        let checks = self.story.requests[from..self.next_request].to_vec();
+        let progress =
+            TaskProgress::new(self.format, "requests replayed", Some(checks.len() as u64));
+        let load = Arc::clone(&self.load);
+        async move {
+            let pace = Pace {
+                per_second: None,
+                waiting_max: LOG_CONNECTIONS,
+                slows_down: true,
+            };
+            load.drive(pace, checks.into_iter().inspect(|_| progress.advance(1)))
+                .await;
+            progress.finish();
+        }
+    }
+
+    async fn replay(&mut self, count: usize) -> Result<(), Failure> {
+        self.next_requests(count).await;
         self.cluster.must_run()
     }
 
-    /// Puts a customer under sustained load, until [`Self::end_loads`].
-    fn load(&mut self, subject: usize, connections: usize, per_second: u32) {
-        let ends = Arc::clone(&self.ends);
-        let check = self.story.check(subject);
-        let checks =
-            std::iter::from_fn(move || (!ends.load(Ordering::Relaxed)).then(|| check.clone()));
-        let edges = self.cluster.http.clone();
-        let subjects = self.story.customers.len();
-        let each = u32::try_from(connections).unwrap_or(u32::MAX);
-        let interval = Duration::from_secs(1) / per_second * each;
-        let load = tokio::spawn(async move {
-            let progress = Arc::new(|_| ());
-            load::run_spaced(&edges, connections, subjects, checks, progress, interval).await
-        });
-        self.loads.push((subject, load));
-    }
-
-    async fn end_loads(&mut self) -> Result<(), Failure> {
-        self.ends.store(true, Ordering::Relaxed);
-        for (subject, load) in self.loads.drain(..) {
-            let mut tally = load.await.map_err(Failure::failed)?;
-            if subject == self.story.hasty {
-                // Its checks wait because of the rate limit, so their latency says nothing about
-                // the edges.
-                tally.latency.reset();
-            }
-            self.tally.merge(&tally);
-        }
-        Ok(())
+    /// Puts a customer under sustained load, until the load is finished.
+    fn sustain(&mut self, customer: usize, (connections, per_second): (usize, u32)) {
+        let pace = Pace {
+            per_second: Some(per_second),
+            waiting_max: connections,
+            slows_down: true,
+        };
+        let key = KeyIndex::Customer(customer);
+        let checks = std::iter::repeat((key, self.load.check_of(key, 1)));
+        self.sustained
+            .spawn(Arc::clone(&self.load).drive(pace, checks));
     }
 
     async fn kill_leader(&mut self, requests: usize) -> Result<Takeover, Failure> {
-        let status = read_status(&self.admin).await?;
+        let status = read_status(&self.cluster.admin).await?;
         let Some(leader) = status.leader else {
             return Err(Failure::failed(
                 "the cluster has no leader, although every slot has an issuer",
@@ -345,7 +305,7 @@ impl Play {
 
     /// Kills the node at index `chosen` among those that issue slots. It may also be the leader.
     async fn kill_issuer(&mut self, chosen: usize, requests: usize) -> Result<Takeover, Failure> {
-        let status = read_status(&self.admin).await?;
+        let status = read_status(&self.cluster.admin).await?;
         let owners = Vec::from_iter(BTreeSet::from_iter(status.owners.iter().map(|it| it.node)));
         let Some(issuer) = owners.get(chosen % owners.len().max(1)) else {
             return Err(Failure::failed("no node issues any slot"));
@@ -365,34 +325,31 @@ impl Play {
         what: &'static str,
         requests: usize,
     ) -> Result<Takeover, Failure> {
-        let slots = slots_of(&read_status(&self.admin).await?, node);
-        self.cluster.node(node).kill()?;
+        let slots = slots_of(&read_status(&self.cluster.admin).await?, node);
+        drop(self.cluster.running.remove(&Name::Node(node)));
         let killed = Instant::now();
         self.tell(format!(
             "killed {what} with kill -9: node {node}, which issued {slots} slots, after {} \
              requests",
             self.next_request
         ));
-        let admin = self.admin.clone();
-        let watch = tokio::spawn(async move {
-            wait_for_owners(&admin, &[node])
-                .await
-                .map(|_| killed.elapsed())
-        });
-        self.replay(requests).await?;
-        let without_issuer = watch.await.map_err(Failure::failed)??;
+        let replay = self.next_requests(requests);
+        let takeover = async {
+            let status = self.cluster.await_issuers(Some(node)).await;
+            status.map(|_| killed.elapsed())
+        };
+        let without_issuer = tokio::join!(takeover, replay).0?;
         self.tell(format!(
             "its slots had no issuer for {} ms, and the replay continued meanwhile",
             without_issuer.as_millis()
         ));
-        self.cluster.node(node).start()?;
-        self.wait_for_node(node).await?;
+        self.cluster.restart(node).await?;
         self.tell(format!("node {node} has restarted and caught up"));
         Ok(Takeover {
             what,
             node,
             slots,
-            without_issuer_ms: ms(without_issuer),
+            without_issuer_ms: millis(without_issuer),
         })
     }
 
@@ -400,11 +357,13 @@ impl Play {
     /// each change.
     async fn change_live(&mut self) -> Result<verdict::Changes, Failure> {
         let (raised, revoked) = (self.story.raised, self.story.revoked);
-        self.apply(&self.story.raise(), "the customer asked for more")
-            .await?;
-        let acknowledged = Instant::now();
-        self.wait_for_answer(raised, true).await?;
-        let raise = acknowledged.elapsed();
+        apply(
+            &self.cluster,
+            &self.story.raise(),
+            "the customer asked for more",
+        )
+        .await?;
+        let raise = self.time_answer(raised, true).await?;
         let customer = &self.story.customers[raised];
         self.tell(format!(
             "raised the quota of {} from {} to {}; both edges admitted it again after {} ms",
@@ -413,104 +372,42 @@ impl Play {
             story::RAISED.1,
             raise.as_millis()
         ));
-        let key = self.story.customers[revoked].key.clone();
+        let key = &self.story.customers[revoked].key.id;
         let path = format!("/admin/v1/keys/{key}/revoke");
         let body = json!({ "reason": "the demo revokes a key" });
-        let _: Value = self.admin.post(&path, &[], &body).await?;
-        let acknowledged = Instant::now();
-        self.wait_for_answer(revoked, false).await?;
-        let revoke = acknowledged.elapsed();
+        let _: Value = self.cluster.admin.post(&path, &[], &body).await?;
+        let revoke = self.time_answer(revoked, false).await?;
         self.tell(format!(
             "revoked key {key}; both edges refused it after {} ms",
             revoke.as_millis()
         ));
         Ok(verdict::Changes {
             are_judged: self.is_timed,
-            raise_ms: ms(raise),
-            revoke_ms: ms(revoke),
+            raise_ms: millis(raise),
+            revoke_ms: millis(revoke),
         })
     }
 
-    /// Sends checks to each edge until it answers as expected. These checks are tallied like all
-    /// others.
-    async fn wait_for_answer(&mut self, subject: usize, allowed: bool) -> Result<(), Failure> {
-        let deadline = Instant::now() + DEADLINE;
-        for addr in self.cluster.http.clone() {
-            let mut client = Client::new(addr);
-            loop {
-                let check = self.story.check(subject);
-                let asked = Instant::now();
-                let outcome = client.check(&check).await;
-                self.tally.note(&check, &outcome, asked.into());
-                match outcome {
-                    Ok(answer) if answer.allowed == allowed => break,
-                    Ok(_) if Instant::now() < deadline => tokio::time::sleep(ASK_EVERY).await,
-                    Ok(answer) => {
-                        return Err(Failure::failed(format!(
-                            "{addr} still answers `{}` after {} s",
-                            answer.reason,
-                            DEADLINE.as_secs()
-                        )));
-                    }
-                    Err(e) => return Err(Failure::failed(e)),
-                }
-            }
+    /// Sends checks to each edge until it answers as expected, and returns how long that took.
+    async fn time_answer(&self, customer: usize, allowed: bool) -> Result<Duration, Failure> {
+        let (began, key, mut obstacle) =
+            (Instant::now(), KeyIndex::Customer(customer), String::new());
+        let answered = self
+            .load
+            .await_answer(key, allowed, ASK_EVERY, &mut obstacle);
+        match tokio::time::timeout(DEADLINE, answered).await {
+            Ok(()) => Ok(began.elapsed()),
+            Err(_) => Err(Failure::failed(format!(
+                "after {} s, {obstacle}",
+                DEADLINE.as_secs()
+            ))),
         }
-        Ok(())
-    }
-
-    async fn wait_for_owners(&mut self, dead: &[u64]) -> Result<NodeStatus, Failure> {
-        let status = wait_for_owners(&self.admin, dead).await;
-        self.cluster.must_run()?;
-        status
-    }
-
-    /// Waits until a restarted node responds and has applied everything that the cluster had
-    /// applied when the wait began.
-    async fn wait_for_node(&mut self, node: u64) -> Result<(), Failure> {
-        let index = usize::try_from(node).unwrap_or(0).saturating_sub(1);
-        let target = read_status(&self.admin).await?.applied;
-        let admin = self.admin.at(self.cluster.admin[index]);
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            if read_status(&admin)
-                .await
-                .is_ok_and(|status| status.applied >= target && status.leader.is_some())
-            {
-                return Ok(());
-            }
-            self.cluster.must_run()?;
-            if Instant::now() > deadline {
-                return Err(Failure::failed(format!(
-                    "node {node} has not caught up within {} s",
-                    DEADLINE.as_secs()
-                )));
-            }
-            tokio::time::sleep(ASK_EVERY).await;
-        }
-    }
-
-    async fn wait_for_edges(&mut self) -> Result<(), Failure> {
-        let deadline = Instant::now() + DEADLINE;
-        for addr in self.cluster.http.clone() {
-            while !load::is_ready(addr).await {
-                self.cluster.must_run()?;
-                if Instant::now() > deadline {
-                    return Err(Failure::failed(format!(
-                        "the edge at {addr} did not become ready within {} s",
-                        DEADLINE.as_secs()
-                    )));
-                }
-                tokio::time::sleep(ASK_EVERY).await;
-            }
-        }
-        Ok(())
     }
 
     /// Lease round trips and checks at both edges, from their metrics.
     async fn leases(&self) -> Result<verdict::Leases, Failure> {
         let mut sum = verdict::Leases::default();
-        for addr in &self.cluster.http {
+        for addr in self.cluster.local.edges() {
             let text = load::metrics(*addr).await.map_err(Failure::failed)?;
             sum.add(&text);
         }
@@ -520,47 +417,40 @@ impl Play {
     /// Keeps the cluster running until Ctrl-C or SIGTERM. The printed text invites the user to kill
     /// a node, so a dead node is not a failure.
     async fn stay(&mut self) -> Result<(), Failure> {
-        for edge in self.cluster.edges() {
-            edge.start()?;
-        }
-        self.wait_for_edges().await?;
-        let program = std::env::current_exe().map_err(Failure::failed)?;
+        self.cluster.start_edges().await?;
         let asked_to_end = super::terminated()?;
-        say(
-            self.format,
-            self.what_to_try(&program.display().to_string()),
-        );
+        say(self.format, self.what_to_try());
         asked_to_end.await;
-        for edge in self.cluster.edges() {
-            edge.stop().await?;
-        }
-        for node in self.cluster.nodes() {
+        self.cluster.stop_edges()?;
+        for node in self.cluster.running.values_mut() {
             if node.must_run().is_ok() {
-                node.stop().await?;
+                node.stop(DEADLINE)?;
             }
         }
         say(
             self.format,
             format!(
                 "The demo has stopped. Its data and logs remain in {}",
-                self.cluster.dir.display()
+                self.cluster.local.dir.display()
             ),
         );
         Ok(())
     }
 
-    fn what_to_try(&self, tollgate: &str) -> String {
-        let [first, second] = [self.cluster.http[0], self.cluster.http[1]];
-        let credential = &self.story.customers[self.story.hot].credential;
-        let dir = self.cluster.dir.display();
-        let admin: Vec<String> = self.cluster.admin.iter().map(ToString::to_string).collect();
-        let admin = admin.join(",");
-        let mut pids = String::new();
-        for node in 1..=3 {
-            if let Some(pid) = self.cluster.pid(node) {
-                pids.push_str(&format!("  kill -9 {pid}   # node {node}\n"));
-            }
-        }
+    fn what_to_try(&self) -> String {
+        let local = &self.cluster.local;
+        let [first, second] = [1, 2].map(|edge| local.http(Name::Edge(edge)));
+        let credential = &self.story.customers[self.story.hot].key.credential;
+        let (dir, tollgate, admin) = (
+            local.dir.display(),
+            local.program.display(),
+            local.addr(1..=NODES),
+        );
+        let kill = |node| {
+            let pid = self.cluster.running.get(&Name::Node(node))?.pid();
+            Some(format!("  kill -9 {pid}   # node {node}\n"))
+        };
+        let pids: String = (1..=NODES).filter_map(kill).collect();
         format!(
             "
 The cluster is still running. Try these commands in another terminal:
@@ -583,45 +473,5 @@ Kill a node. Checks continue, and `tollgate status` shows which nodes took over 
 Data, logs and configuration: {dir}
 Press Ctrl-C here to stop the demo."
         )
-    }
-}
-
-async fn read_status(admin: &AdminClient) -> Result<NodeStatus, Failure> {
-    admin.get("/admin/v1/status").await
-}
-
-fn slots_of(status: &NodeStatus, node: u64) -> usize {
-    status.slots.get(&node.to_string()).copied().unwrap_or(0)
-}
-
-/// Polls until every slot is owned by a node that is not in `dead`.
-async fn wait_for_owners(admin: &AdminClient, dead: &[u64]) -> Result<NodeStatus, Failure> {
-    let unowned = |status: &NodeStatus| {
-        status.unowned
-            + dead
-                .iter()
-                .map(|node| slots_of(status, *node))
-                .sum::<usize>()
-    };
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        let seen = read_status(admin).await;
-        if let Ok(status) = &seen
-            && unowned(status) == 0
-            && status.leader.is_some_and(|leader| !dead.contains(&leader))
-        {
-            return seen;
-        }
-        if Instant::now() > deadline {
-            let why = match seen {
-                Ok(status) => format!("{} slots have no live issuer", unowned(&status)),
-                Err(e) => e.message,
-            };
-            return Err(Failure::failed(format!(
-                "the cluster was not ready after {} s: {why}",
-                DEADLINE.as_secs()
-            )));
-        }
-        tokio::time::sleep(ASK_EVERY).await;
     }
 }

@@ -3,6 +3,9 @@
 //! The customers are derived from the bundled access log. This module does no I/O, and the same
 //! seed always produces the same scenario. The parent module runs it.
 
+use crate::chaos::catalog::{Customer, Key};
+use crate::chaos::observed::KeyIndex;
+use crate::chaos::schedule::Random;
 use crate::cli::output::Failure;
 use crate::harness::load::Check;
 use crate::logs::parser::AccessLog;
@@ -11,17 +14,17 @@ use std::fmt::Write;
 use std::sync::Arc;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::model::account::Environment;
-use tollgate_core::model::credential::{self, RANDOM_BYTES};
+use tollgate_core::model::credential;
 
 /// The access log that the repository ships.
 const LOG: &[u8] = include_bytes!("../../../testdata/access.log.gz");
 
 /// The name of the quota that every customer has, with one account per customer.
-pub const LIMIT: &str = "calls";
+pub(super) const LIMIT: &str = "calls";
 
 /// The additional per-key quotas of the `hasty` customer, as window and units. Each limit is named
 /// after its window. The daily quota runs out during the demo.
-pub const WINDOWS: [(&str, u64); 2] = [("day", 1_000), ("month", 100_000)];
+pub(super) const WINDOWS: [(&str, u64); 2] = [("day", 1_000), ("month", 100_000)];
 
 /// The quota of the plan `standard`, which is more than any client in the log needs.
 const STANDARD: u64 = 1_000;
@@ -33,7 +36,7 @@ const TINY: u64 = 3;
 const TINY_EVERY: usize = 4;
 
 /// The quota that is raised during the demo, before and after the change.
-pub const RAISED: (u64, u64) = (50, 400);
+pub(super) const RAISED: (u64, u64) = (50, 400);
 
 /// Requests are shuffled by the seed in blocks of this size, to imitate independent clients. This
 /// varies which edge answers which request.
@@ -43,41 +46,25 @@ const SHUFFLED: usize = 256;
 const HOT: u64 = 50_000_000;
 
 /// The rate limit of the `hasty` customer, in units per second.
-pub const RATE: u64 = 200;
-
-/// The former name of [`RATE`].
-pub const PACE: u64 = RATE;
+pub(super) const RATE: u64 = 200;
 
 /// The burst of that rate limit: the units that can be used at once after a pause.
-pub const BURST: u64 = 100;
-
-/// A customer of the demo.
-pub struct Customer {
-    /// Its id: the client's address in the log, or a name.
-    pub id: Arc<str>,
-    /// Its plan.
-    pub plan: &'static str,
-    /// The public id of its key.
-    pub key: String,
-    /// The credential, as a client presents it.
-    pub credential: Arc<str>,
-    sha256: [u8; 32],
-}
+pub(super) const BURST: u64 = 100;
 
 /// When nodes are killed, counted in requests of the log, and which node is killed second.
 ///
 /// One quarter of the log is replayed before any fault, one quarter while the first node is down,
 /// and one quarter while the second is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Kills {
+pub(super) struct Kills {
     /// The number of requests in a quarter of the log.
-    pub quarter: usize,
+    pub(super) quarter: usize,
     /// Requests after the first quarter, before the leader is killed.
-    pub before_first: usize,
+    pub(super) before_first: usize,
     /// Requests after the quota is raised and the key is revoked, before the second kill.
-    pub before_second: usize,
+    pub(super) before_second: usize,
     /// The index of the second node to kill, modulo the number of nodes that issue slots.
-    pub second: usize,
+    pub(super) second: usize,
 }
 
 impl Kills {
@@ -87,76 +74,86 @@ impl Kills {
         let eighth = requests / 8;
         Self {
             quarter: requests / 4,
-            before_first: random.below(eighth + 1),
-            before_second: random.below(eighth + 1),
-            second: random.below(requests),
+            before_first: random.index(eighth + 1),
+            before_second: random.index(eighth + 1),
+            second: random.index(requests),
         }
     }
 }
 
 /// The scenario for one seed.
-pub struct Story {
-    /// All customers; the index is the subject of checks.
-    pub customers: Vec<Customer>,
+pub(super) struct Story {
+    /// All customers. The id of one is its address in the log, or a name.
+    pub(super) customers: Vec<Customer>,
+    /// The plan of each customer.
+    plans: Vec<&'static str>,
     /// The log's requests, shuffled in blocks of `SHUFFLED`.
-    pub requests: Vec<Check>,
+    pub(super) requests: Vec<(KeyIndex, Check)>,
     /// When the nodes are killed.
-    pub kills: Kills,
+    pub(super) kills: Kills,
     /// Index of the customer under sustained load.
-    pub hot: usize,
+    pub(super) hot: usize,
     /// Index of the customer that exceeds its rate limit.
-    pub hasty: usize,
+    pub(super) hasty: usize,
     /// Index of the customer whose quota is raised.
-    pub raised: usize,
+    pub(super) raised: usize,
     /// Index of the customer whose key is revoked.
-    pub revoked: usize,
+    pub(super) revoked: usize,
 }
 
 impl Story {
-    /// Builds the scenario for a seed.
-    ///
-    /// # Errors
-    /// Fails if the bundled log cannot be read.
-    pub fn new(seed: u64) -> Result<Self, Failure> {
-        let mut random = Random(seed);
-        let mut credentials: HashMap<String, (Customer, u64)> = HashMap::new();
-        let (mut checks, clients) = read_log(|client| {
-            let entry = credentials
-                .entry(client.to_owned())
-                .or_insert_with(|| (customer(client, "standard", &mut random), 0));
-            entry.1 += 1;
-            Arc::clone(&entry.0.credential)
-        })?;
-        let mut customers = Vec::with_capacity(clients.len() + 1);
-        let mut busiest: Vec<(u64, usize)> = Vec::new();
-        for (i, client) in clients.iter().enumerate() {
-            let Some((mut customer, requests)) = credentials.remove(&**client) else {
-                unreachable!("every client of the log was given a customer");
+    /// Builds the scenario for a seed. It fails if the bundled log cannot be read.
+    pub(super) fn new(seed: u64) -> Result<Self, Failure> {
+        let mut random = Random::new(seed);
+        let (mut customers, mut requests) = (Vec::new(), Vec::new());
+        let (mut known, mut counts) = (HashMap::new(), Vec::new());
+        let mut reader = AccessLog::open(LOG).map_err(unreadable)?;
+        while let Some(line) = reader.next_line().map_err(unreadable)? {
+            let index = *known.entry(line.client.to_owned()).or_insert_with(|| {
+                customers.push(customer(line.client, customers.len(), &mut random));
+                counts.push((0_u64, counts.len()));
+                customers.len() - 1
+            });
+            counts[index].0 += 1;
+            let check = Check {
+                credential: Arc::clone(&customers[index].key.credential),
+                method: line.method.into(),
+                path: line.path.into(),
+                client_ip: Some(line.client.into()),
+                user: None,
+                cost: 1,
             };
-            if i % TINY_EVERY == TINY_EVERY - 1 {
-                customer.plan = "tiny";
-            }
-            customers.push(customer);
-            busiest.push((requests, i));
+            requests.push((KeyIndex::Customer(index), check));
         }
-        busiest.sort_unstable_by(|a, b| b.cmp(a));
-        let (raised, revoked) = (busiest[0].1, busiest[1].1);
-        customers[raised].plan = "raised";
-        customers[revoked].plan = "standard";
-        let hot = customers.len();
-        customers.push(customer("hot", "hot", &mut random));
-        let hasty = customers.len();
-        customers.push(customer("hasty", "hasty", &mut random));
-        for some in checks.chunks_mut(SHUFFLED) {
+        let is_tiny = |index| index % TINY_EVERY == TINY_EVERY - 1;
+        let plan = |index| if is_tiny(index) { "tiny" } else { "standard" };
+        let mut plans: Vec<_> = (0..customers.len()).map(plan).collect();
+        counts.sort_unstable_by(|a, b| b.cmp(a));
+        let (raised, revoked) = (counts[0].1, counts[1].1);
+        (plans[raised], plans[revoked]) = ("raised", "standard");
+        let [hot, hasty] = ["hot", "hasty"].map(|id| {
+            customers.push(customer(id, customers.len(), &mut random));
+            plans.push(id);
+            customers.len() - 1
+        });
+        for (customer, plan) in customers.iter_mut().zip(&plans) {
+            customer.quota = match *plan {
+                "tiny" => TINY,
+                "raised" => RAISED.1,
+                "standard" => STANDARD,
+                _ => HOT,
+            };
+        }
+        for some in requests.chunks_mut(SHUFFLED) {
             for last in (1..some.len()).rev() {
-                some.swap(last, random.below(last + 1));
+                some.swap(last, random.index(last + 1));
             }
         }
-        let kills = Kills::draw(checks.len(), &mut random);
         Ok(Self {
+            kills: Kills::draw(requests.len(), &mut random),
             customers,
-            requests: checks,
-            kills,
+            plans,
+            requests,
             hot,
             hasty,
             raised,
@@ -164,111 +161,40 @@ impl Story {
         })
     }
 
-    /// One check of a customer.
-    #[must_use]
-    pub fn check(&self, subject: usize) -> Check {
-        Check {
-            subject,
-            credential: Arc::clone(&self.customers[subject].credential),
-            method: Arc::from("GET"),
-            path: Arc::from("/v1/hot"),
-            client_ip: None,
-            user: None,
-            cost: 1,
-            is_timed: subject == self.hasty,
-        }
-    }
-
     /// The account of a customer.
-    #[must_use]
-    pub fn account(&self, subject: usize) -> String {
+    pub(super) fn account(&self, subject: usize) -> String {
         format!(
             "live/{}/-/customer/{LIMIT}/open",
             self.customers[subject].id
         )
     }
 
-    /// The highest limit a customer's account ever has.
-    #[must_use]
-    pub fn limit(&self, subject: usize) -> u64 {
-        match self.customers[subject].plan {
-            "tiny" => TINY,
-            "raised" => RAISED.1,
-            "hot" | "hasty" => HOT,
-            _ => STANDARD,
-        }
-    }
-
     /// Returns the catalog file with all plans, customers, licenses and keys.
-    #[must_use]
-    pub fn file(&self) -> String {
+    pub(super) fn file(&self) -> String {
         let mut text = plans(RAISED.0);
-        for c in &self.customers {
-            let hex = tollgate_core::base::hex::encode(&c.sha256);
+        for (Customer { id, key, .. }, plan) in self.customers.iter().zip(&self.plans) {
+            let hash = credential::parse(&key.credential).map(|it| it.secret_sha256());
+            let hex = tollgate_core::base::hex::encode(&hash.unwrap_or_default());
             // Writing to a String cannot fail.
             let _ = write!(
                 text,
                 "[[customer]]\nid = \"{id}\"\n\
                  [[license]]\nid = \"{id}\"\ncustomer = \"{id}\"\nplan = \"{plan}\"\n\
                  [[key]]\nid = \"{key}\"\nlicense = \"{id}\"\nsecret_sha256 = \"{hex}\"\n",
-                id = c.id,
-                plan = c.plan,
-                key = c.key,
+                key = key.id,
             );
         }
         text
     }
 
     /// The file that raises one quota.
-    #[must_use]
-    pub fn raise(&self) -> String {
+    pub(super) fn raise(&self) -> String {
         plan("raised", RAISED.1)
     }
 }
 
-/// Reads the bundled log. Returns its requests as checks, and its clients indexed by subject.
-/// `credential` returns the credential of a client.
-fn read_log(
-    mut credential: impl FnMut(&str) -> Arc<str>,
-) -> Result<(Vec<Check>, Vec<Arc<str>>), Failure> {
-    let unreadable = |e: &dyn std::fmt::Display| {
-        Failure::failed(format!("cannot read the bundled access log: {e}"))
-    };
-    let mut reader = AccessLog::open(LOG).map_err(|e| unreadable(&e))?;
-    let mut checks = Vec::new();
-    let mut clients: Vec<Arc<str>> = Vec::new();
-    let mut subjects: HashMap<Arc<str>, usize> = HashMap::new();
-    let mut words: HashMap<Box<str>, Arc<str>> = HashMap::new();
-    while let Some(line) = reader.next_line().map_err(|e| unreadable(&e))? {
-        let subject = match subjects.get(line.client) {
-            Some(subject) => *subject,
-            None => {
-                let client: Arc<str> = Arc::from(line.client);
-                clients.push(Arc::clone(&client));
-                subjects.insert(client, clients.len() - 1);
-                clients.len() - 1
-            }
-        };
-        let mut word = |text: &str| match words.get(text) {
-            Some(word) => Arc::clone(word),
-            None => {
-                let word: Arc<str> = Arc::from(text);
-                words.insert(text.into(), Arc::clone(&word));
-                word
-            }
-        };
-        checks.push(Check {
-            subject,
-            credential: credential(line.client),
-            method: word(line.method),
-            path: word(line.path),
-            client_ip: Some(Arc::clone(&clients[subject])),
-            user: None,
-            cost: 1,
-            is_timed: false,
-        });
-    }
-    Ok((checks, clients))
+fn unreadable(error: impl std::fmt::Display) -> Failure {
+    Failure::failed(format!("cannot read the bundled access log: {error}"))
 }
 
 fn plans(raised: u64) -> String {
@@ -300,49 +226,19 @@ fn limit(name: &str, per: &str, quota: u64, window: &str) -> String {
     )
 }
 
-fn customer(id: &str, plan: &'static str, random: &mut Random) -> Customer {
-    let composed = credential::compose(Environment::Live, Slot::of(id), &random.bytes());
-    let Ok(presented) = credential::parse(&composed.text) else {
-        unreachable!("a composed credential is one");
+/// A customer without a quota. Its key need not be secret, so it comes from the seed.
+fn customer(id: &str, customer: usize, random: &mut Random) -> Customer {
+    let bytes = std::array::from_fn(|_| random.below(256).to_le_bytes()[0]);
+    let composed = credential::compose(Environment::Live, Slot::of(id), &bytes);
+    let key = Key {
+        id: composed.key.to_string(),
+        credential: composed.text.into(),
+        customer,
     };
-    let (key, sha256) = (presented.key.to_owned(), presented.secret_sha256());
-    let credential = Arc::from(composed.text.as_str());
     Customer {
-        id: Arc::from(id),
-        plan,
+        id: id.to_owned(),
+        quota: 0,
         key,
-        credential,
-        sha256,
-    }
-}
-
-/// A SplitMix64 generator. The demo's keys need not be secret, and every random choice must be
-/// reproducible from the seed.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// Returns a number below `end`, or 0 if `end` is 0.
-    fn below(&mut self, end: usize) -> usize {
-        let end = u64::try_from(end).unwrap_or(u64::MAX).max(1);
-        usize::try_from(self.next() % end).unwrap_or(0)
-    }
-
-    fn bytes(&mut self) -> [u8; RANDOM_BYTES] {
-        let mut bytes = [0; RANDOM_BYTES];
-        for chunk in bytes.chunks_mut(8) {
-            let next = self.next().to_le_bytes();
-            let n = chunk.len();
-            chunk.copy_from_slice(&next[..n]);
-        }
-        bytes
     }
 }
 
@@ -367,8 +263,12 @@ mod tests {
 
     #[test]
     fn the_seed_chooses_order_and_moments_within_the_frame() {
-        let order = |story: &Story| -> Vec<usize> {
-            story.requests.iter().map(|check| check.subject).collect()
+        let order = |story: &Story| -> Vec<_> {
+            story
+                .requests
+                .iter()
+                .map(|it| it.1.client_ip.clone())
+                .collect()
         };
         let sorted = |story: &Story| {
             let mut subjects = order(story);

@@ -1,26 +1,26 @@
 //! Checks the demo's guarantees by comparing the responses that clients received with the ledger.
 
-use super::ms;
 use super::story::{BURST, RAISED, RATE, Story, WINDOWS};
 use crate::admin::responses::Accounts;
+use crate::chaos::observed::{Admission, Observed, Quota, millis};
+use crate::chaos::report::Outcome;
 use crate::cli::output::{duration, number, table};
-use crate::harness::load::{Admission, Tally};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Lease traffic of both edges over a stretch of time.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
-pub struct Leases {
+pub(super) struct Leases {
     /// Round trips: leases and resolves.
-    pub round_trips: u64,
+    pub(super) round_trips: u64,
     /// Checks decided.
-    pub checks: u64,
+    pub(super) checks: u64,
 }
 
 impl Leases {
     /// Adds the counters of an edge's metrics page.
-    pub fn add(&mut self, metrics: &str) {
+    pub(super) fn add(&mut self, metrics: &str) {
         for line in metrics.lines() {
             let Some((series, value)) = line.rsplit_once(' ') else {
                 continue;
@@ -38,8 +38,7 @@ impl Leases {
     }
 
     /// Returns the increase since an earlier reading.
-    #[must_use]
-    pub fn since(&self, before: &Self) -> Self {
+    pub(super) fn since(&self, before: &Self) -> Self {
         Self {
             round_trips: self.round_trips.saturating_sub(before.round_trips),
             checks: self.checks.saturating_sub(before.checks),
@@ -66,27 +65,27 @@ fn as_count(value: f64) -> u64 {
 
 /// The failover after a node was killed.
 #[derive(Debug, Serialize)]
-pub struct Takeover {
+pub(super) struct Takeover {
     /// The node's role, such as "the Raft leader".
-    pub what: &'static str,
+    pub(super) what: &'static str,
     /// The node's id.
-    pub node: u64,
+    pub(super) node: u64,
     /// Slots it issued.
-    pub slots: usize,
+    pub(super) slots: usize,
     /// The time from the kill until all its slots had a live issuer.
-    pub without_issuer_ms: u64,
+    pub(super) without_issuer_ms: u64,
 }
 
 /// How long the edges took to apply the changes made during the demo.
 #[derive(Debug, Serialize)]
-pub struct Changes {
+pub(super) struct Changes {
     /// From the acknowledged raise until both edges admitted again.
-    pub raise_ms: u64,
+    pub(super) raise_ms: u64,
     /// From the acknowledged revocation until both edges refused.
-    pub revoke_ms: u64,
+    pub(super) revoke_ms: u64,
     /// False if these times are only reported, and do not decide the verdict.
     #[serde(skip)]
-    pub are_judged: bool,
+    pub(super) are_judged: bool,
 }
 
 impl Changes {
@@ -97,41 +96,36 @@ impl Changes {
 
 /// The units admitted in an interval of time.
 #[derive(Debug, Clone, Copy, Serialize)]
-pub struct Interval {
+pub(super) struct Interval {
     /// The units admitted, according to the responses.
-    pub admitted: u64,
+    pub(super) admitted: u64,
     /// The length of the interval in milliseconds, rounded up.
-    pub ms: u64,
+    pub(super) ms: u64,
 }
 
 impl Interval {
     /// The most that the rate allows in this time, over all edges together.
-    #[must_use]
-    pub fn most(&self) -> u64 {
+    pub(super) fn most(&self) -> u64 {
         BURST.saturating_add(RATE.saturating_mul(self.ms).div_ceil(1000))
     }
 }
 
 /// The units admitted for the customer that exceeded its rate limit.
 #[derive(Debug, Clone, Copy, Serialize)]
-pub struct RateLimited {
+pub(super) struct RateLimited {
     /// From before its first check until after its last answer.
-    pub all: Interval,
+    pub(super) all: Interval,
     /// The interval in which the admitted units came closest to the limit, or exceeded it most.
     /// Every interval from a request to a response is considered.
-    pub tightest: Interval,
+    pub(super) tightest: Interval,
 }
-
-/// The former name of [`RateLimited`].
-pub type Paced = RateLimited;
 
 impl RateLimited {
     /// Evaluates the admissions of a run that took `lasted`.
-    #[must_use]
-    pub fn new(admissions: &[Admission], lasted: Duration) -> Self {
+    pub(super) fn new(admissions: &[Admission], lasted: Duration) -> Self {
         let interval = |admitted, lasted: Duration| Interval {
             admitted,
-            ms: ms(lasted).saturating_add(1),
+            ms: millis(lasted).saturating_add(1),
         };
         let all = interval(
             admissions.iter().map(|admission| admission.cost).sum(),
@@ -157,28 +151,28 @@ impl RateLimited {
 
 /// The measurements taken while the demo ran.
 #[derive(Debug)]
-pub struct Figures {
+pub(super) struct Figures {
     /// How far ledger time was ahead of this machine's clock at the end.
-    pub ledger_ahead_ms: u64,
+    pub(super) ledger_ahead_ms: u64,
     /// Leases while clients came for the first time.
-    pub cold: Leases,
+    pub(super) cold: Leases,
     /// Leases under sustained load on one account.
-    pub hot: Leases,
+    pub(super) hot: Leases,
     /// The customer with a rate.
-    pub paced: RateLimited,
+    pub(super) paced: RateLimited,
     /// The kills.
-    pub takeovers: Vec<Takeover>,
+    pub(super) takeovers: Vec<Takeover>,
     /// The changes.
-    pub changes: Changes,
+    pub(super) changes: Changes,
 }
 
 /// The ledger's state at the end of the demo.
 #[derive(Debug)]
-pub struct Ledger {
+pub(super) struct Ledger {
     /// The quota accounts.
-    pub accounts: Accounts,
+    pub(super) accounts: Accounts,
     /// Metered units by customer.
-    pub usage: BTreeMap<String, u64>,
+    pub(super) usage: BTreeMap<String, u64>,
 }
 
 /// The longest allowed time for a change to reach every connected edge, in ms (promise P7).
@@ -190,68 +184,68 @@ const LEDGER_AHEAD_MS_MAX: u64 = tollgate_core::cluster::guarded_clock::AGREE_MS
 
 /// An account for which a guarantee was violated.
 #[derive(Debug, Serialize)]
-pub struct Broken {
+pub(super) struct Broken {
     /// Its name.
-    pub account: String,
+    pub(super) account: String,
     /// What is wrong.
-    pub what: String,
+    pub(super) what: String,
 }
 
 /// The result of the demo, with the figures that it is based on.
 #[derive(Debug, Serialize)]
-pub struct Verdict {
+pub(super) struct Verdict {
     /// Whether every promise held.
-    pub holds: bool,
+    pub(super) holds: bool,
     /// Checks decided.
-    pub checks: u64,
+    pub(super) checks: u64,
     /// Decisions by reason; `ok` are those allowed.
-    pub reasons: BTreeMap<String, u64>,
+    pub(super) reasons: BTreeMap<String, u64>,
     /// The units of checks without a response, plus the checks that were not sent or not decided.
-    pub unknown: u64,
+    pub(super) unknown: u64,
     /// Accounts compared.
-    pub accounts: usize,
+    pub(super) accounts: usize,
     /// Units admitted, by clients' answers.
-    pub admitted: u64,
+    pub(super) admitted: u64,
     /// Units settled, by the ledger's accounts.
-    pub settled: u64,
+    pub(super) settled: u64,
     /// Units metered, by the usage records.
-    pub metered: u64,
+    pub(super) metered: u64,
     /// Units admitted beyond a limit.
-    pub over_issued: u64,
+    pub(super) over_issued: u64,
     /// The differences between admitted, settled and metered units, summed over all accounts. It
     /// must be 0, because the demo kills no edge and so can lose no usage.
-    pub metering_difference: u64,
+    pub(super) metering_difference: u64,
     /// Units of `excess` in the ledger.
-    pub excess: u64,
+    pub(super) excess: u64,
     /// Units still outstanding at the end. They were in the pools of killed issuers and were never
     /// admitted.
-    pub stranded: u64,
+    pub(super) stranded: u64,
     /// Checks of the `hot` customer that were refused, although its edge held units.
-    pub held_refused: u64,
+    pub(super) held_refused: u64,
     /// Checks refused while their account had units elsewhere: at the other edge for longer than a
     /// recall may take, or at an issuer that had just been killed. This happens with tiny quotas on
     /// a busy machine and violates no guarantee.
-    pub elsewhere_refused: u64,
+    pub(super) elsewhere_refused: u64,
     /// The first few accounts with a violation.
-    pub broken: Vec<Broken>,
+    pub(super) broken: Vec<Broken>,
     /// Leases while clients came for the first time.
-    pub cold: Leases,
+    pub(super) cold: Leases,
     /// Leases under sustained load on one account.
-    pub hot: Leases,
+    pub(super) hot: Leases,
     /// Latency of a check over HTTP in nanoseconds: p50, p99, p99.9.
-    pub latency_ns: [u64; 3],
+    pub(super) latency_ns: [u64; 3],
     /// The customer with a rate.
-    pub paced: RateLimited,
+    pub(super) paced: RateLimited,
     /// The units that this customer used of its daily quota. If the demo spans midnight, this is
     /// the larger of the two days.
-    pub day: u64,
+    pub(super) day: u64,
     /// How far ledger time was ahead of this machine's clock at the end, while one node's clock was
     /// far ahead.
-    pub ledger_ahead_ms: u64,
+    pub(super) ledger_ahead_ms: u64,
     /// The kills.
-    pub takeovers: Vec<Takeover>,
+    pub(super) takeovers: Vec<Takeover>,
     /// The changes.
-    pub changes: Changes,
+    pub(super) changes: Changes,
 }
 
 /// The daily quota of the `hasty` customer.
@@ -261,9 +255,13 @@ const DAY: (&str, u64) = WINDOWS[0];
 const BROKEN_SHOWN: usize = 10;
 
 impl Verdict {
-    /// Compares the clients' tally with the ledger and evaluates every guarantee.
-    #[must_use]
-    pub fn new(story: &Story, tally: &Tally, ledger: &Ledger, figures: Figures) -> Self {
+    /// Compares the clients' answers with the ledger and evaluates every guarantee.
+    pub(super) fn new(
+        story: &Story,
+        observed: &Observed,
+        ledger: &Ledger,
+        figures: Figures,
+    ) -> Self {
         let Figures {
             ledger_ahead_ms,
             cold,
@@ -272,33 +270,42 @@ impl Verdict {
             takeovers,
             changes,
         } = figures;
+        let (traffic, quotas) = (&observed.traffic, &observed.quotas);
+        let mut reasons = traffic.reasons.clone();
+        reasons.insert("ok".to_owned(), traffic.count(Outcome::Admitted));
+        let latency = |q| {
+            observed
+                .latency
+                .as_ref()
+                .map_or(0, |it| it.value_at_quantile(q))
+        };
         let mut this = Self {
             holds: false,
-            checks: tally.decided(),
-            reasons: tally.reasons.clone(),
-            unknown: tally.unknown_units() + tally.unsent + tally.undecided,
+            checks: reasons.values().sum(),
+            reasons,
+            unknown: traffic.count(Outcome::Unknown) + traffic.count(Outcome::Unsent),
             accounts: story.customers.len(),
-            admitted: tally.admitted.iter().sum(),
+            admitted: quotas.iter().map(|quota| quota.admitted).sum(),
             settled: 0,
             metered: 0,
             over_issued: 0,
             metering_difference: 0,
             excess: 0,
             stranded: 0,
-            held_refused: tally.refused_for_units[story.hot],
+            held_refused: quotas[story.hot].refused_for_units,
             elsewhere_refused: 0,
             broken: Vec::new(),
             cold,
             hot,
-            latency_ns: [0.5, 0.99, 0.999].map(|q| tally.latency.value_at_quantile(q)),
+            latency_ns: [0.5, 0.99, 0.999].map(latency),
             paced,
             day: 0,
             ledger_ahead_ms,
             takeovers,
             changes,
         };
-        for subject in 0..story.customers.len() {
-            this.judge(story, tally, ledger, subject);
+        for (subject, quota) in quotas.iter().enumerate() {
+            this.judge(story, quota, ledger, subject);
         }
         this.holds = this.over_issued == 0
             && this.metering_difference == 0
@@ -311,22 +318,19 @@ impl Verdict {
         this
     }
 
-    fn judge(&mut self, story: &Story, tally: &Tally, ledger: &Ledger, subject: usize) {
+    fn judge(&mut self, story: &Story, quota: &Quota, ledger: &Ledger, subject: usize) {
         let account = story.account(subject);
-        let admitted = tally.admitted[subject];
+        let admitted = quota.admitted;
         let row = ledger.accounts.get(&account);
         let settled = row.map_or(0, |row| row.settled);
         let customer = &*story.customers[subject].id;
         let metered = ledger.usage.get(customer).copied().unwrap_or(0);
-        let limit = story.limit(subject);
+        let limit = quota.usage.limit;
         self.settled += settled;
         self.metered += metered;
         self.excess += row.map_or(0, |row| row.excess);
-        let mut over = admitted.saturating_sub(limit);
-        // A check without a response may have been admitted, so it can explain up to its cost in
-        // settled usage.
-        let most = admitted + tally.unknown[subject];
-        let off = |counted: u64| admitted.saturating_sub(counted) + counted.saturating_sub(most);
+        let mut over = quota.over_issued();
+        let off = |counted: u64| quota.missing_from(counted) + quota.surplus_in(counted);
         let mut difference = off(settled)
             .max(off(metered))
             .max(settled.abs_diff(metered));
@@ -342,7 +346,6 @@ impl Verdict {
         }
         self.over_issued += over;
         self.metering_difference += difference;
-        let refused = tally.refused_for_units[subject];
         let mut break_with = |what: String| {
             if self.broken.len() < BROKEN_SHOWN {
                 self.broken.push(Broken {
@@ -381,13 +384,12 @@ impl Verdict {
             admitted + stranded >= limit
         };
         if subject != story.hot && !is_used_up {
-            self.elsewhere_refused += refused;
+            self.elsewhere_refused += quota.refused_for_units;
         }
     }
 
     /// Formats the verdict as a table.
-    #[must_use]
-    pub fn people(&self) -> String {
+    pub(super) fn people(&self) -> String {
         let mut rows = vec![vec!["checks".to_owned(), number(self.checks)]];
         rows.extend(
             self.reasons
@@ -556,7 +558,7 @@ mod tests {
     /// A finished demo in which customer 0 used three units and every guarantee held.
     struct Ended {
         story: Story,
-        tally: Tally,
+        seen: Observed,
         row: Account,
         metered: u64,
         changes: (u64, u64),
@@ -567,19 +569,19 @@ mod tests {
     impl Ended {
         fn well() -> Self {
             let story = Story::new(1).unwrap();
-            let mut tally = Tally::new(story.customers.len());
-            tally.admitted[0] = 3;
+            let mut seen = Observed::new(&story.customers);
+            seen.quotas[0].admitted = 3;
             let row = Account {
                 account: story.account(0),
                 settled: 3,
-                limit: Some(story.limit(0)),
+                limit: Some(story.customers[0].quota),
                 ..Account::default()
             };
             let (metered, changes) = (3, (5, 1));
             let paced = paced(BURST + RATE);
             Self {
                 story,
-                tally,
+                seen,
                 row,
                 metered,
                 changes,
@@ -589,12 +591,12 @@ mod tests {
         }
 
         fn verdict(&self) -> Verdict {
-            let customer = self.story.customers[0].id.to_string();
+            let customer = self.story.customers[0].id.clone();
             let ledger = Ledger {
                 accounts: Accounts::of([self.row.clone()]),
                 usage: BTreeMap::from([(customer, self.metered)]),
             };
-            Verdict::new(&self.story, &self.tally, &ledger, self.figures())
+            Verdict::new(&self.story, &self.seen, &ledger, self.figures())
         }
 
         fn figures(&self) -> Figures {
@@ -643,9 +645,11 @@ mod tests {
 
     #[test]
     fn an_unknown_answer_explains_a_unit_that_both_count() {
-        let verdict = after(|e| (e.tally.unknown[0], e.row.settled, e.metered) = (1, 4, 4));
+        let verdict =
+            after(|e| (e.seen.quotas[0].usage.unknown, e.row.settled, e.metered) = (1, 4, 4));
         assert!(verdict.holds);
-        let verdict = after(|e| (e.tally.unknown[0], e.row.settled, e.metered) = (1, 4, 3));
+        let verdict =
+            after(|e| (e.seen.quotas[0].usage.unknown, e.row.settled, e.metered) = (1, 4, 3));
         assert_eq!((verdict.holds, verdict.metering_difference), (false, 1));
     }
 
@@ -708,7 +712,7 @@ mod tests {
         let after = |days: &[u64]| {
             let mut ended = Ended::well();
             let used: u64 = days.iter().sum();
-            (ended.tally.admitted[story.hasty], ended.metered) = (used, used);
+            (ended.seen.quotas[story.hasty].admitted, ended.metered) = (used, used);
             let row = |account: String, settled| Account {
                 account,
                 settled,
@@ -723,10 +727,10 @@ mod tests {
             let figures = ended.figures();
             let ledger = Ledger {
                 accounts: Accounts::of(all.into_iter().chain(days)),
-                usage: BTreeMap::from([(hasty.to_string(), used)]),
+                usage: BTreeMap::from([(hasty.clone(), used)]),
             };
-            ended.tally.admitted[0] = 0;
-            Verdict::new(&ended.story, &ended.tally, &ledger, figures)
+            ended.seen.quotas[0].admitted = 0;
+            Verdict::new(&ended.story, &ended.seen, &ledger, figures)
         };
         let verdict = after(&[DAY.1, 7]);
         assert!(verdict.holds, "{}", verdict.people());
@@ -737,11 +741,11 @@ mod tests {
     #[test]
     fn over_issue_excess_and_refusals_of_held_units_break_it() {
         let story = Story::new(1).unwrap();
-        let tiny = story.customers.iter().position(|c| c.plan == "tiny");
+        let tiny = story.customers.iter().position(|c| c.quota == 3);
         let tiny = tiny.unwrap();
-        let over = after(|e| e.tally.admitted[tiny] = story.limit(tiny) + 1);
+        let over = after(|e| e.seen.quotas[tiny].admitted = 4);
         assert_eq!((over.holds, over.over_issued), (false, 1));
         assert!(!after(|e| e.row.excess = 1).holds);
-        assert!(!after(|e| e.tally.refused_for_units[e.story.hot] = 1).holds);
+        assert!(!after(|e| e.seen.quotas[e.story.hot].refused_for_units = 1).holds);
     }
 }
