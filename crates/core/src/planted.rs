@@ -48,8 +48,7 @@ faults! {
     unreported_usage_counted_as_lost,
     /// A repeated report is rejected as out of order.
     repeated_report_refused,
-    /// An edge that resumes its journal also resumes the cells and lease numbers of its former
-    /// boot.
+    /// An edge that resumes its journal puts the units of its unreported usage back into its cells.
     journal_resume_with_the_old_lease_book,
     /// An edge reopens a forgotten idle account under its old lease number, with its totals at
     /// zero.
@@ -96,7 +95,7 @@ faults! {
     plan_change_opens_a_new_account,
     /// A license that returns to a plan within a window starts from zero, if its switch resets.
     returning_plan_counts_anew,
-    /// An edge goes from one window to the next by its own wall clock.
+    /// An edge goes from one window to the next by a clock of its own, which is 10 s ahead.
     window_rolled_by_the_edges_own_clock,
     /// An edge keeps a caller in the windows that its node named, until the caller is resolved
     /// again.

@@ -9,11 +9,12 @@
 //! # How it works
 //! A check finds its route and its caller in the cache, checks scopes and features, and charges the caller's limits. An allowed check does
 //! not wait, lock or allocate. If the caller or its units are missing, the check asks the driver, a
-//! single task that talks to the nodes and refills the cells.
+//! state machine that talks to the nodes and refills the cells. The shell runs it on tokio.
 //!
 //! Each folder imports only from those before it: `base`, `api`, `cells`, `principal`, `cache`,
-//! `driver`, `handle`. To follow a check, read `handle/call.rs`, `cache/mod.rs` and
-//! `principal/limit_set.rs`.
+//! `driver`, `shell`, `handle`, `simulation`. To follow a check, read `handle/call.rs`, `cache/mod.rs` and
+//! `principal/limit_set.rs`. To follow a lease, read `handle/slow_path.rs`, `driver/mod.rs` and
+//! `driver/leases/mod.rs`.
 
 mod api;
 mod base;
@@ -22,6 +23,10 @@ mod cells;
 mod driver;
 mod handle;
 mod principal;
+mod shell;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod simulation;
 
 pub use api::config::{ConfigError, EdgeConfig, NODES_MAX, NodeConfig, TlsConfig};
 pub use api::status::{GuessCounts, Left, NodeStatus, SessionState, Status, TrafficCounts};
@@ -36,9 +41,10 @@ pub use cache::reservations::{
 };
 pub use driver::journal::JournalError;
 pub use handle::{
-    Admission, Call, CallerId, Checks, Decision, Edge, EdgeError, FakeEdge, Guess, InFlight,
-    Interim, Reservation,
+    Admission, Call, CallerId, Checks, Decision, Edge, FakeEdge, Guess, InFlight, Interim,
+    Reservation,
 };
+pub use shell::EdgeError;
 
 /// The types from Tollgate's internal crates that appear in the API of this crate and of
 /// `tollgate-gateway`. They are as stable as that API.
@@ -46,26 +52,57 @@ pub use handle::{
 /// [`compose`](types::compose) makes the keys that a [`FakeEdge`] takes.
 pub mod types {
     #[doc(inline)]
-    pub use tollgate_core::{
-        base::ids::{Boot, Incarnation, NodeId, Revision, SessionId, Slot, Units},
-        base::time::LedgerTime,
-        model::account::{Environment, Name, NameError, Per},
-        model::catalog::{Allowance, LicenseStatus, Overage, Pace, Quota},
-        model::credential::{Composed, RANDOM_BYTES, compose},
-        model::identity::{AcceptedCredentials, IdentityProvider, SignatureAlgorithm, Verifier},
-        model::public_key::PublicKeyError,
-        model::rate::{Rate, RateError},
-        model::routes::{
-            ChargeOn, Conflict, Measure, MeasureError, NoRoute, Pattern, PatternError, Route,
-            Router,
-        },
-        model::tariff::Denied,
-        model::terms::{
-            AfterCrash, CallerTerms, Ending, Feature, LimitTerms, Network, NetworkError, PlanTerms,
-            Scope, ScopeError, Seats,
-        },
-        model::window::{FixedLength, Window, WindowError},
-    };
+    pub use tollgate_core::base::ids::Boot;
+    pub use tollgate_core::base::ids::Incarnation;
+    pub use tollgate_core::base::ids::NodeId;
+    pub use tollgate_core::base::ids::Revision;
+    pub use tollgate_core::base::ids::SessionId;
+    pub use tollgate_core::base::ids::Slot;
+    pub use tollgate_core::base::ids::Units;
+    pub use tollgate_core::base::time::LedgerTime;
+    pub use tollgate_core::model::account::Environment;
+    pub use tollgate_core::model::account::Name;
+    pub use tollgate_core::model::account::NameError;
+    pub use tollgate_core::model::account::Per;
+    pub use tollgate_core::model::catalog::Allowance;
+    pub use tollgate_core::model::catalog::LicenseStatus;
+    pub use tollgate_core::model::catalog::Overage;
+    pub use tollgate_core::model::catalog::Pace;
+    pub use tollgate_core::model::catalog::Quota;
+    pub use tollgate_core::model::credential::Composed;
+    pub use tollgate_core::model::credential::RANDOM_BYTES;
+    pub use tollgate_core::model::credential::compose;
+    pub use tollgate_core::model::identity::AcceptedCredentials;
+    pub use tollgate_core::model::identity::IdentityProvider;
+    pub use tollgate_core::model::identity::SignatureAlgorithm;
+    pub use tollgate_core::model::identity::Verifier;
+    pub use tollgate_core::model::public_key::PublicKeyError;
+    pub use tollgate_core::model::rate::Rate;
+    pub use tollgate_core::model::rate::RateError;
+    pub use tollgate_core::model::routes::ChargeOn;
+    pub use tollgate_core::model::routes::Conflict;
+    pub use tollgate_core::model::routes::Measure;
+    pub use tollgate_core::model::routes::MeasureError;
+    pub use tollgate_core::model::routes::NoRoute;
+    pub use tollgate_core::model::routes::Pattern;
+    pub use tollgate_core::model::routes::PatternError;
+    pub use tollgate_core::model::routes::Route;
+    pub use tollgate_core::model::routes::Router;
+    pub use tollgate_core::model::tariff::Denied;
+    pub use tollgate_core::model::terms::AfterCrash;
+    pub use tollgate_core::model::terms::CallerTerms;
+    pub use tollgate_core::model::terms::Ending;
+    pub use tollgate_core::model::terms::Feature;
+    pub use tollgate_core::model::terms::LimitTerms;
+    pub use tollgate_core::model::terms::Network;
+    pub use tollgate_core::model::terms::NetworkError;
+    pub use tollgate_core::model::terms::PlanTerms;
+    pub use tollgate_core::model::terms::Scope;
+    pub use tollgate_core::model::terms::ScopeError;
+    pub use tollgate_core::model::terms::Seats;
+    pub use tollgate_core::model::window::FixedLength;
+    pub use tollgate_core::model::window::Window;
+    pub use tollgate_core::model::window::WindowError;
     #[doc(inline)]
     pub use tollgate_wire::{
         codec::{DecodeError, EncodeError},
@@ -80,4 +117,5 @@ pub mod types {
 #[doc(hidden)]
 pub mod internals {
     pub use crate::driver::journal::{Journal, JournalEntry, Kept, KnownCluster};
+    pub use crate::shell::JournalFile;
 }

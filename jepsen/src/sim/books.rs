@@ -96,8 +96,10 @@ impl Balance {
 /// The credits, splits and events that the log must lead to.
 #[derive(Default)]
 pub(super) struct Books {
-    /// The overage and the cap of each quota. This is empty unless the run has the licensing model.
+    /// The overage and the cap of each quota. This is empty at cluster version 1.
     overage: BTreeMap<(usize, usize), (Overage, u64)>,
+    /// The shadow limits, which have no events.
+    pub(super) shadows: BTreeSet<(usize, usize)>,
     credits: Vec<Credit>,
     splits: BTreeMap<AccountId, Split>,
     events: Vec<(AccountId, u8)>,
@@ -113,8 +115,9 @@ impl Books {
     pub(super) fn new(scenario: &Scenario) -> Self {
         let mut books = Self::default();
         for (customer, limits) in scenario.customers.iter().enumerate() {
-            for (at, limit) in limits.iter().enumerate().filter(|_| scenario.licensing) {
+            for (at, limit) in limits.iter().enumerate().filter(|_| scenario.version > 1) {
                 (books.overage).insert((customer, at), (limit.overage, limit.cap));
+                (books.shadows).extend(Some((customer, at)).filter(|it| scenario.is_shadow(*it)));
             }
         }
         books
@@ -199,7 +202,7 @@ impl Books {
             row.out.saturating_sub(left(&split)),
             time,
         );
-        if units > 0 && !row.closed {
+        if units > 0 && !row.closed && !self.shadows.contains(&counter.limit) {
             let taken = u128::from(quota - left(&split));
             let is_reached =
                 |p: &u8| quota > 0 && taken * 100 >= u128::from(*p) * u128::from(quota);

@@ -224,9 +224,7 @@ impl Calendar {
 
     /// What an account counts; `None` for a name that is none of this run's.
     pub(super) fn counter_of(&self, account: &AccountId) -> Option<Counter> {
-        let parts = account.parts();
-        let number = |text: &str, letter| text.strip_prefix(letter)?.parse::<usize>().ok();
-        let limit = (number(parts.customer, 'c')?, number(parts.limit, 'm')?);
+        let (parts, limit) = (account.parts(), catalog::quota_in(account)?);
         self.windows.get(limit.0)?.get(limit.1)?;
         let counter = self.counter_from(limit, parts.window.start().0);
         (self.account(&counter) == *account).then_some(counter)

@@ -5,30 +5,45 @@
 //! on the core's catalog.
 
 use super::calendar::Turn;
-use super::licensing::METERS;
 use super::scenario::{LimitSpec, PLANS, Scenario};
 use super::shares::Limits;
-use std::sync::Arc;
-use tollgate_core::base::ids::Units;
+use super::terms::{Path, USERS};
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+use tollgate_core::base::ids::{Slot, Units};
 use tollgate_core::model::account::{
     AccountId, AccountParts, Environment, Name, Per, Subject, WindowId,
 };
 use tollgate_core::model::calendar::{StatedCalendar, Zone};
 use tollgate_core::model::catalog::{
-    Allowance, Limit, OnSwitch, OnUnavailable, Pace, PepperId, Quota, SecretMac,
+    Allowance, Limit, OnSwitch, OnUnavailable, Overage, Pace, PepperId, Quota, SecretMac,
 };
-use tollgate_core::model::principal::PrincipalLimit;
+use tollgate_core::model::credential::{Composed, RANDOM_BYTES, compose};
 use tollgate_core::model::rate::Rate;
+use tollgate_core::model::routes::{ChargeOn, Route};
 use tollgate_core::model::terms::{AfterCrash, LimitTerms, Meter, PlanTerms};
 use tollgate_core::model::zone::ZoneRule;
 use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::credit::{Expiry, NewCredit};
 use tollgate_core::protocol::item::TaggedItem;
-use tollgate_core::protocol::version::CLUSTER_VERSION;
 
-/// The meter of every limit, except for quotas in runs with the licensing model.
-pub(super) const METER: &str = "requests";
+/// The meters. The first three are those of the quotas, and nothing limits `bytes`. A rate counts
+/// `pace`, and a concurrency limit counts the requests that have a cost on `slots`.
+pub(super) const METERS: [&str; 6] = ["requests", "tokens", "images", "bytes", "pace", "slots"];
+/// A customer's quotas from this index on are one limit per user, once for each user.
+pub(super) const PER_USER: usize = 2;
+/// The name of the rate that throttles the overage of a first quota.
+pub(super) const THROTTLE: &str = "m0:throttle";
+/// The scope of [`Path::Forbidden`].
+const SCOPE: &str = "admin";
+/// The most customers of a run.
+const CUSTOMERS_MAX: usize = 4;
+
+/// The index of the meter of a customer's quota, which is also its place in the plan.
+pub(super) fn meter_of(quota: usize) -> usize {
+    quota.min(PER_USER)
+}
 
 /// A name that is known to be one.
 pub(super) fn name(text: &str) -> Name {
@@ -46,8 +61,57 @@ pub(super) fn license(number: usize) -> Name {
     name(&format!("c{number}-l"))
 }
 
+/// Makes the key with this number for a customer.
+pub(super) fn compose_key(customer: &str, number: usize) -> Composed {
+    let bytes = (number as u64).to_le_bytes();
+    let random: [u8; RANDOM_BYTES] = std::array::from_fn(|at| bytes[at % bytes.len()]);
+    compose(Environment::Live, Slot::of(customer), &random)
+}
+
+static KEYS: LazyLock<[Composed; CUSTOMERS_MAX]> =
+    LazyLock::new(|| std::array::from_fn(|number| compose_key(&customer(number), number + 1)));
+
 pub(super) fn key(number: usize) -> Name {
-    name(&format!("c{number}-k"))
+    KEYS[number].key.clone()
+}
+
+/// What the clients of a customer present.
+pub(super) fn credential(number: usize) -> &'static str {
+    &KEYS[number].text
+}
+
+/// The names of the users, as accounts spell them. Requests of `-` name no user.
+const USER_NAMES: [&str; USERS] = ["u0", "u1", "-", "u3"];
+/// The number of users that a limit per user has.
+pub(super) const LIMITED_USERS: usize = 3;
+
+/// The user that a request names.
+pub(super) fn user(number: usize) -> Option<&'static str> {
+    Some(USER_NAMES[number]).filter(|name| *name != "-")
+}
+
+/// The index of the quota with this name, for a request of this user.
+pub(super) fn quota_named(name: &str, user: usize) -> Option<usize> {
+    let at: usize = name.strip_prefix('m')?.parse().ok()?;
+    Some(if at == PER_USER { at + user } else { at })
+}
+
+/// The customer and the quota that an account counts.
+pub(super) fn quota_in(account: &AccountId) -> Option<(usize, usize)> {
+    let parts = account.parts();
+    let user = match parts.subject {
+        Subject::User(user) => USER_NAMES.iter().position(|name| *name == user)?,
+        _ => 0,
+    };
+    let customer = parts.customer.strip_prefix('c')?.parse().ok()?;
+    Some((customer, quota_named(parts.limit, user)?))
+}
+
+/// The customer whose rate or permits an account counts, and `true` for the rate.
+pub(super) fn divided_in(account: &AccountId) -> Option<(usize, bool)> {
+    let parts = account.parts();
+    let customer = parts.customer.strip_prefix('c')?.parse().ok()?;
+    matches!(parts.limit, "rate" | "permits").then(|| (customer, parts.limit == "rate"))
 }
 
 /// Whose it is stands before the hyphen.
@@ -56,9 +120,10 @@ fn plan_id(number: usize, plan: usize) -> Name {
     name(&format!("c{number}-{}", LETTERS[plan]))
 }
 
-/// For whom the limit at a position counts: all three kinds occur.
+/// For whom the limit at a position counts: all kinds occur.
 fn per(customer: usize, limit: usize) -> Per {
     match (customer + limit) % 3 {
+        _ if limit >= PER_USER => Per::User,
         0 => Per::Customer,
         1 => Per::License,
         _ => Per::Key,
@@ -72,14 +137,18 @@ pub(super) fn account(number: usize, limit: usize, window: WindowId) -> AccountI
         Per::Customer => (None, Subject::Customer),
         Per::License => (Some(license.as_str()), Subject::License),
         Per::Key => (None, Subject::Key(key.as_str())),
-        Per::User | Per::Ip | Per::Attribute => unreachable!("checks of the model name nobody"),
+        Per::User => (
+            Some(license.as_str()),
+            Subject::User(USER_NAMES[limit - PER_USER]),
+        ),
+        Per::Ip | Per::Attribute => unreachable!("no plan counts by those"),
     };
     let parts = AccountParts {
         environment: Environment::Live,
         customer: &customer(number),
         license: owner,
         subject,
-        limit: &format!("m{limit}"),
+        limit: &format!("m{}", meter_of(limit)),
         window,
     };
     match AccountId::new(&parts) {
@@ -90,44 +159,91 @@ pub(super) fn account(number: usize, limit: usize, window: WindowId) -> AccountI
 
 /// The plan that a customer is on, with its limits as they are to be.
 fn plan(number: usize, scenario: &Scenario) -> Item {
-    let quota = |(at, spec): (usize, &LimitSpec)| Limit {
+    let (specs, own) = (&scenario.customers[number], scenario.terms[number]);
+    let (mut limits, mut terms) = (Vec::new(), PlanTerms::default());
+    let mut add = |limit: Limit, mut of_limit: LimitTerms| {
+        if scenario.refunds() && !matches!(limit.allowance, Allowance::Permits(_)) {
+            of_limit.after_crash = AfterCrash::Refund;
+        }
+        if of_limit != LimitTerms::default() {
+            terms.limits.insert(limit.name.clone(), of_limit);
+        }
+        limits.push(limit);
+    };
+    let quota = |at: usize, spec: &LimitSpec| Limit {
         name: name(&format!("m{at}")),
-        meter: name(if scenario.licensing {
-            METERS[at]
-        } else {
-            METER
-        }),
+        meter: name(METERS[at]),
         per: per(number, at),
         allowance: Allowance::Quota(Quota {
             units: spec.quota,
             window: spec.window,
             overage: spec.overage,
         }),
-        on_unavailable: OnUnavailable::Deny,
+        on_unavailable: own.on_unavailable,
     };
-    let quotas = scenario.customers[number].iter().enumerate().map(quota);
-    let shares = scenario.shares.limits.get(number).copied();
-    let id = plan_id(number, scenario.plans[number]);
-    let limits = quotas.chain(divided(number, shares.unwrap_or_default()));
-    let limits: Vec<Limit> = limits.collect();
-    let mut terms = PlanTerms::default();
-    for (spec, limit) in scenario.customers[number].iter().zip(&limits) {
-        let capped = LimitTerms {
-            overage_cap: Some(spec.cap),
+    for (at, spec) in specs.iter().enumerate().take(PER_USER + 1) {
+        let routes = [Path::Work, Path::Priced]
+            .into_iter()
+            .filter(|_| at == 1 && own.is_routed);
+        let of_limit = LimitTerms {
+            overage_cap: (spec.cap > 0).then_some(spec.cap),
+            shadow: scenario.is_shadow((number, at)),
+            routes: routes.map(route_id).collect(),
             ..LimitTerms::default()
         };
-        (terms.limits).extend((spec.cap > 0).then(|| (limit.name.clone(), capped)));
+        add(quota(at, spec), of_limit);
     }
-    for limit in limits.iter().filter(|_| scenario.refunds()) {
-        if !matches!(limit.allowance, Allowance::Permits(_)) {
-            let of_limit = terms.limits.entry(limit.name.clone()).or_default();
-            of_limit.after_crash = AfterCrash::Refund;
-        }
+    let shares = scenario.shares.limits.get(number).copied();
+    divided(number, shares.unwrap_or_default()).for_each(|it| add(it, LimitTerms::default()));
+    if specs[0].overage == Overage::Throttle {
+        let (rate, burst) = (Rate::per_hour_at_most(3 * 3600), 10);
+        let throttle = Limit {
+            name: name(THROTTLE),
+            allowance: Allowance::Rate(Pace { rate, burst }),
+            ..quota(0, &specs[0])
+        };
+        let throttles = Some(name("m0"));
+        add(
+            throttle,
+            LimitTerms {
+                throttles,
+                ..LimitTerms::default()
+            },
+        );
     }
-    match scenario.licensing {
-        true => TaggedItem::Plan { id, limits, terms }.into(),
-        false => Item::Plan { id, limits },
+    terms.seats = own.seats;
+    let id = plan_id(number, scenario.plans[number]);
+    match scenario.version {
+        1 => Item::Plan { id, limits },
+        _ => TaggedItem::Plan { id, limits, terms }.into(),
     }
+}
+
+fn route_id(path: Path) -> Name {
+    name(&path.as_str()[1..])
+}
+
+fn route(path: Path) -> Item {
+    let (Ok(pattern), Ok(scope)) = (format!("GET {}", path.as_str()).parse(), SCOPE.parse()) else {
+        unreachable!("{path:?} is a pattern")
+    };
+    let cost = match path {
+        Path::Priced => &[("requests", 1), ("bytes", 3)][..],
+        Path::Public => &[],
+        _ => &[("requests", 1)],
+    };
+    let route = Route {
+        id: route_id(path),
+        pattern,
+        public: path == Path::Public,
+        scopes: BTreeSet::from_iter((path == Path::Forbidden).then_some(scope)),
+        feature: None,
+        cost: (cost.iter().map(|(meter, units)| (name(meter), *units))).collect(),
+        reserve: [].into(),
+        measure: [].into(),
+        charge_on: ChargeOn::default(),
+    };
+    TaggedItem::Route(route).into()
 }
 
 /// The limits of a customer whose units come back. They stand behind its quotas.
@@ -146,7 +262,7 @@ fn divided(number: usize, limits: Limits) -> impl Iterator<Item = Limit> {
     ];
     let limit = move |(at, (id, allowance, _)): (usize, (&str, Allowance, Units))| Limit {
         name: name(id),
-        meter: name(METER),
+        meter: name(METERS[METERS.len() - 2 + at]),
         per: per(number, at),
         allowance,
         on_unavailable: OnUnavailable::Deny,
@@ -155,22 +271,12 @@ fn divided(number: usize, limits: Limits) -> impl Iterator<Item = Limit> {
     stated.into_iter().enumerate().filter(is_there).map(limit)
 }
 
-/// Whether a limit is a rate, or else permits; `None` for a quota.
-pub(super) fn is_rate(limit: &PrincipalLimit) -> Option<bool> {
-    match limit.allowance {
-        Allowance::Quota(_) => None,
-        Allowance::Rate(_) => Some(true),
-        Allowance::Permits(_) => Some(false),
-    }
-}
-
-fn command(change: u64, items: Vec<Item>) -> Command {
+/// Applies these items.
+pub(super) fn command(change: u64, items: Vec<Item>) -> Command {
     admin(change, Change::Apply { items })
 }
 
-/// Allows the licensing model and dated reports.
-pub(super) fn raise_version(change: u64) -> Command {
-    let to = CLUSTER_VERSION;
+pub(super) fn raise_version(change: u64, to: u32) -> Command {
     admin(change, Change::RaiseClusterVersion { to })
 }
 
@@ -210,7 +316,7 @@ pub(super) fn revoked_by(command: &AdminCommand) -> Option<usize> {
     let Change::RevokeKey { key: revoked } = &command.change else {
         return None;
     };
-    number_in(revoked)
+    KEYS.iter().position(|known| known.key == *revoked)
 }
 
 /// Whether a limit counts for the key, and ends with it.
@@ -260,9 +366,15 @@ fn licensed(number: usize, scenario: &Scenario, on_switch: Option<OnSwitch>) -> 
 pub(super) fn setup(change: u64, scenario: &Scenario) -> Command {
     let calendar = scenario.turn.map_or_else(StatedCalendar::default, calendar);
     let mut items = Vec::new();
-    for meter in METERS[1..].iter().filter(|_| scenario.licensing) {
+    for meter in METERS[1..].iter().filter(|_| scenario.version > 1) {
         let (id, unit) = (name(meter), None);
         items.push(TaggedItem::Meter(Meter { id, unit }).into());
+    }
+    if scenario.has_routes {
+        let (id, limits, mut terms) = (name("unused"), Vec::new(), PlanTerms::default());
+        terms.scopes.extend(SCOPE.parse().ok());
+        items.push(TaggedItem::Plan { id, limits, terms }.into());
+        items.extend(Path::ROUTED.map(route));
     }
     for number in 0..scenario.customers.len() {
         items.push(plan(number, scenario));
@@ -271,17 +383,21 @@ pub(super) fn setup(change: u64, scenario: &Scenario) -> Command {
             calendar: calendar.clone(),
         });
         items.push(licensed(number, scenario, None));
-        items.push(Item::Key {
-            id: key(number),
-            license: license(number),
-            environment: Environment::Live,
-            mac: Some(SecretMac {
-                hmac: [7; 32],
-                pepper: PepperId(1),
-            }),
-        });
+        items.push(key_item(key(number), license(number)));
     }
     command(change, items)
+}
+
+pub(super) fn key_item(id: Name, license: Name) -> Item {
+    Item::Key {
+        id,
+        license,
+        environment: Environment::Live,
+        mac: Some(SecretMac {
+            hmac: [7; 32],
+            pepper: PepperId(1),
+        }),
+    }
 }
 
 /// Changes the limits of one customer.
@@ -343,9 +459,14 @@ pub(super) fn change_of(command: &AdminCommand) -> Option<(Name, Vec<InForce>)> 
     let quotas = plans(command).flat_map(|(number, limits)| {
         let units = move |(at, limit): (usize, &Limit)| {
             let quota = limit.allowance.quota()?;
-            Some(((number, at), quota.units))
+            let users = if limit.per == Per::User {
+                LIMITED_USERS
+            } else {
+                1
+            };
+            Some((at..at + users).map(move |at| ((number, at), quota.units)))
         };
-        limits.iter().enumerate().filter_map(units)
+        limits.iter().enumerate().filter_map(units).flatten()
     });
     Some((command.idempotency_key.clone()?, quotas.collect()))
 }

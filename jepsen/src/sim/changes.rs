@@ -1,17 +1,12 @@
 //! Simulates how catalog changes reach edges, including a key that is revoked while some edges are
 //! cut off.
 //!
-//! [`super::freshness`] is the real edge's code. It tracks which changes an edge has applied and
-//! when its view was last confirmed. An edge admits no check once that is older than `max_stale`.
+//! An edge must admit no check once its view is older than `max_stale`.
 
 use super::catalog;
-use super::network::Actor;
 use super::situations::Situation;
-use super::wire::Wire;
 use super::world::World;
-use tollgate_core::base::ids::Revision;
 use tollgate_core::protocol::command::{Command, Entry};
-use tollgate_core::shares::drift::Marks;
 
 /// A change is known to every connected edge within so long.
 const KNOWN_MS: u64 = 1000;
@@ -71,82 +66,14 @@ impl World {
         }
     }
 
-    /// A node names the catalog's revision.
-    pub(super) fn hear_revision(&mut self, number: usize, node: usize, revision: Revision) {
-        let id = self.nodes[node].id();
-        let edge = &mut self.edges[number];
-        if edge.freshness.hear(id, revision)
-            && let Some(lessee) = &mut edge.lessee
-        {
-            lessee.handle_revision(revision);
-        }
-    }
-
-    /// A node answered a keepalive, and says how old the proof of its view is.
-    pub(super) fn take_proof(
-        &mut self,
-        number: usize,
-        node: usize,
-        marks: Marks,
-        (age_ms, revision): (Option<u64>, Revision),
-    ) {
-        let id = self.nodes[node].id();
-        let edge = &mut self.edges[number];
-        if let Some(boot) = edge.links[node].boot {
-            let freshness = &mut edge.freshness;
-            freshness.handle_keepalive((id, boot), marks, age_ms, revision);
-        }
-        if tollgate_core::planted::revision_taken_for_acted_on() {
-            edge.freshness.reach(revision);
-        }
-    }
-
-    /// Asks what changed, if the catalog did.
-    pub(super) fn follow_changes(&mut self, number: usize) {
-        let edge = &mut self.edges[number];
-        let now = edge.mono(self.now);
-        if edge.lessee.is_none() {
-            return;
-        }
-        let freshness = &mut edge.freshness;
-        if freshness.is_refreshing() && !edge.resolving.values().any(|asked| asked.is_refresh) {
-            freshness.finish();
-        }
-        if edge.known.is_empty() && freshness.known() > freshness.acted() {
-            // Nothing is held that could be old; answers below this revision are not taken.
-            freshness.reach(freshness.known());
-        }
-        let Some((teller, except)) = freshness.wants_changes(now) else {
-            return;
+    /// Notes the entry that creates the catalog.
+    pub(super) fn note_setup(&mut self, entry: &Entry) {
+        let licenses = |command: &Command| match command {
+            Command::Admin(admin) => catalog::licensed_by(admin).next().is_some(),
+            _ => false,
         };
-        let nodes = self.nodes.iter().map(|node| (node.number, node.id()));
-        let up: Vec<_> = nodes
-            .filter(|(node, _)| edge.links[*node].boot.is_some())
-            .collect();
-        let told = up.iter().find(|(_, id)| Some(*id) == teller);
-        let other = up.iter().find(|(_, id)| Some(*id) != except);
-        if let Some((node, id)) = told.or(other).or(up.first()).copied() {
-            edge.freshness.asked(now, id);
-            self.send(Actor::Edge(number), Actor::Node(node), Wire::Changes);
-        }
-    }
-
-    /// What changed up to a revision is asked about anew.
-    pub(super) fn catalog_changed(&mut self, number: usize, revision: Revision) {
-        let edge = &mut self.edges[number];
-        let Some(lessee) = &mut edge.lessee else {
-            return;
-        };
-        if !edge.freshness.begin(revision) {
-            return;
-        }
-        lessee.handle_revision(edge.freshness.known());
-        let customers: Vec<usize> = edge.known.keys().copied().collect();
-        for customer in customers {
-            self.resolve_customer(number, customer, 0);
-            if let Some(asked) = self.edges[number].resolving.get_mut(&customer) {
-                asked.is_refresh = true;
-            }
+        if self.set_up_at.is_none() && entry.commands.iter().any(licenses) {
+            self.set_up_at = Some(self.raft.index());
         }
     }
 }

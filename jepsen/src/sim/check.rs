@@ -1,27 +1,38 @@
-//! Simulates a client's check at an edge. A check takes units from all of its cells or from none,
-//! and waits for a lease if a cell has too few.
+//! Makes a client's check at a real edge, and judges the decision.
 
-use super::licensing::Priced;
+use super::catalog::{self, METERS, PER_USER};
 use super::network::Actor;
+use super::requests::Holds;
+use super::scenario::Scenario;
 use super::shares::Wants;
 use super::situations::Situation;
-use super::windows::Open;
-use super::world::{Event, World};
-use tollgate_core::quota::lessee::LesseeCell as _;
+use super::terms::Path;
+use super::world::World;
+use std::time::Duration;
+use tollgate_core::base::ids::{AskNo, Units};
+use tollgate_core::model::account::AccountId;
+use tollgate_core::model::catalog::{OnUnavailable, Overage};
+use tollgate_edge::{Cost, Decision, Edge, Reason, Request, ReserveOptions};
 
-/// How long a client waits.
-const DEADLINE_MS: u64 = 1500;
+/// How long a reservation lasts.
+const TTL_MS: [u64; 3] = [300, 2000, 8000];
+/// A caller that an edge has known for this long before a window begins has units of it at once.
+const READY_MS: u64 = 3000;
 
-/// Who made a check.
+/// Why a check is made, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The load.
+    /// It is part of the load.
     Load,
-    /// The load, by a request that only holds its units until it has ended.
+    /// The same, but it does not wait.
+    Hurried,
+    /// The same, but it only holds its units until it has ended.
     Reserve,
-    /// The end of the run wants to know whether this edge is served.
+    /// The same, but it reports usage that has happened already.
+    Record,
+    /// The end of the run tests whether a quota can be used.
     Probe,
-    /// The same of rates and permits; takes from no quota.
+    /// The end of the run tests whether a rate or permits can be used.
     Shares,
 }
 
@@ -29,415 +40,370 @@ pub(super) enum Purpose {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Admitted,
-    /// An issuer said that nothing is left.
+    /// A quota has too little left.
     Refused,
-    /// Nobody answered in time.
+    /// No node answered in time. The check may have been admitted because its limits fail open.
     Unavailable,
-    /// It came too soon, or while too many others run.
+    /// A rate or a concurrency limit refused it.
     Throttled,
-    /// Its key is revoked.
+    /// The caller may not make this request.
     Denied,
 }
 
-/// A check that waits for units.
+/// A client's request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Waiting {
+pub(super) struct Check {
+    /// It is 0 until the check has reached its edge.
     pub(super) number: u64,
     pub(super) customer: usize,
-    /// Only this limit of the customer, or all of them.
+    /// The one quota that it counts on, or `None` for all.
     pub(super) only: Option<usize>,
     pub(super) cost: u64,
-    deadline: u64,
     pub(super) purpose: Purpose,
     pub(super) wants: Wants,
+    pub(super) user: usize,
+    pub(super) path: Path,
+    /// How long its reservation lasts.
+    pub(super) ttl_ms: u64,
+    /// True if the edge had admitted its customer before.
+    was_known: bool,
 }
 
-/// A check whose edge has read its clock and found what it takes from, and takes later.
-pub(super) struct Begun {
-    waiting: Waiting,
-    limits: Vec<Open>,
-    /// When the clock was read: the check counts at that moment.
-    read_at: u64,
-}
+/// An edge's answer to a check.
+pub(super) struct Decided(Decision, Holds);
 
-/// What a client asks of an edge.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Ask {
-    customer: usize,
-    only: Option<usize>,
-    cost: u64,
-    wants: Wants,
-    purpose: Purpose,
-}
+impl Check {
+    pub(super) fn new(customer: usize, only: Option<usize>, cost: u64, purpose: Purpose) -> Self {
+        Self {
+            number: 0,
+            customer,
+            only,
+            cost,
+            purpose,
+            wants: Wants::default(),
+            user: only.map_or(0, |at| at.saturating_sub(PER_USER)),
+            path: Path::Work,
+            ttl_ms: 0,
+            was_known: false,
+        }
+    }
 
-impl Waiting {
-    /// It is tried once more, and then ends.
-    pub(super) fn give_up(&mut self) {
-        self.deadline = 0;
+    /// True if the check may be admitted although a quota has no units for it.
+    pub(super) fn may_pass_without_units(&self, scenario: &Scenario) -> bool {
+        let terms = scenario.terms[self.customer];
+        self.purpose == Purpose::Record
+            || terms.has_shadow
+            || terms.on_unavailable == OnUnavailable::Allow
+    }
+
+    /// The costs that the client names, of which `requests` would otherwise be 1.
+    pub(super) fn named_costs(&self, scenario: &Scenario, cost: u64) -> Vec<(&'static str, Units)> {
+        let (full, costs) = (self.costs(scenario, self.cost), self.costs(scenario, cost));
+        let named = (0..METERS.len()).filter(|meter| *meter == 0 || full[*meter] > 0);
+        let named = named.filter(|_| self.path != Path::Priced);
+        named.map(|meter| (METERS[meter], costs[meter])).collect()
+    }
+
+    fn request<'a>(&self, costs: &'a [(&'a str, Units)]) -> Request<'a> {
+        let mut request =
+            Request::new(catalog::credential(self.customer)).to("GET", self.path.as_str());
+        request.cost = costs.first().and_then(|(_, units)| Cost::new(*units).ok());
+        (request.costs, request.user) = (costs, catalog::user(self.user));
+        request
+    }
+
+    async fn decide(self, edge: Edge, costs: Vec<(&'static str, Units)>) -> Option<Decided> {
+        let request = self.request(&costs);
+        let call = edge.on(&request);
+        Some(match self.purpose {
+            Purpose::Hurried => Decided(call.check(), Holds::Nothing),
+            Purpose::Record => Decided(call.record().await, Holds::Nothing),
+            Purpose::Reserve => {
+                let mut options = ReserveOptions::default();
+                options.ttl = Duration::from_millis(self.ttl_ms);
+                let (decision, id) = call.reserve(options).await;
+                Decided(decision, id.map_or(Holds::Nothing, Holds::Reservation))
+            }
+            _ if self.wants.permit => {
+                let (decision, request) = call.begin().await;
+                Decided(
+                    decision,
+                    request.map_or(Holds::Nothing, |it| Holds::Permit(Box::new(it))),
+                )
+            }
+            _ => Decided(call.check_or_wait().await, Holds::Nothing),
+        })
     }
 }
 
 impl World {
-    /// A client asks an edge.
-    pub(super) fn check(
-        &mut self,
-        edge: usize,
-        customer: usize,
-        only: Option<usize>,
-        cost: u64,
-        purpose: Purpose,
-        wants: Wants,
-    ) -> u64 {
+    /// Makes a check at an edge. It gets the number that `self.checks` then has.
+    pub(super) fn check(&mut self, number: usize, mut check: Check) {
         self.checks += 1;
-        let number = self.checks;
-        let deadline = self.now + DEADLINE_MS;
-        let mut waiting = Waiting {
-            number,
-            customer,
-            only,
-            cost,
-            deadline,
-            purpose,
-            wants,
+        check.number = self.checks;
+        if !self.edges[number].serves() {
+            return self.check_lost(number, &check);
+        }
+        if check.purpose == Purpose::Load && self.stops_in_check(number) {
+            return self.stop_in_check(number, check);
+        }
+        let is_healthy = self.busy && self.scenario.is_healthy();
+        let cells = is_healthy.then(|| self.cells_for(number, &check)).flatten();
+        let has_all = cells.as_ref().is_some_and(|cells| {
+            let cell = |of: &usize| self.edges[number].seen.cell(*of);
+            cells
+                .iter()
+                .all(|(of, cost)| cell(of).is_some_and(|it| it.free >= *cost))
+        });
+        self.begin_check(number, check, self.now);
+        let waits = self.edges[number]
+            .checks()
+            .any(|it| it.number == check.number);
+        match cells.filter(|_| waits) {
+            Some(_) if has_all => {
+                let text = format!("e{number} holds the units for {check:?}, which waits");
+                self.truth.fail("P6 held units are served", None, text);
+            }
+            Some(cells) => self.expect_no_new_window(number, &check, &cells),
+            None => {}
+        }
+        self.run_edge(number);
+    }
+
+    /// Makes the first attempt of a check, which finds that the clock shows `read_at`.
+    pub(super) fn begin_check(&mut self, number: usize, mut check: Check, read_at: u64) {
+        if check.purpose == Purpose::Reserve {
+            check.ttl_ms = self.random.reservations.pick(&TTL_MS);
+        }
+        let edge = &mut self.edges[number];
+        check.was_known = edge.seen.known_since.contains_key(&check.customer);
+        if let Some(handle) = edge.process.as_ref().map(|it| it.with(Clone::clone)) {
+            let costs = check.named_costs(&self.scenario, check.cost);
+            edge.spawn(Box::pin(check.decide(handle, costs)), Some(check));
+            self.poll_newest_task(number, read_at);
+        }
+    }
+
+    /// The accounts that a check takes from, with its cost on each, if the edge knows its caller and
+    /// it needs nothing but units.
+    fn cells_for(&mut self, number: usize, check: &Check) -> Option<Vec<(usize, u64)>> {
+        let (scenario, customer) = (&self.scenario, check.customer);
+        let is_plain = !check.wants.is_any()
+            && scenario.terms[customer].seats.is_none()
+            && scenario.customers[customer][0].overage != Overage::Throttle;
+        let charges = is_plain.then(|| check.charges(scenario, check.cost))?;
+        let decision = self.edges[number]
+            .at(self.now)?
+            .identify(&check.request(&[]));
+        let cell = |(limit, cost)| Some((self.account_of(&decision, limit)?, cost));
+        decision
+            .is_allowed()
+            .then(|| charges.into_iter().map(cell).collect())?
+    }
+
+    /// P6: on a healthy network, a check of one unit does not wait because a window has just begun.
+    fn expect_no_new_window(&mut self, number: usize, check: &Check, cells: &[(usize, u64)]) {
+        let edge = &self.edges[number];
+        // A check that waits for more than there is makes its edge return everything.
+        let is_larger = |other: &Check| other.customer == check.customer && other.cost > 1;
+        let is_steady = self.scenario.handover_gap_ms.is_none() && self.slept_ms == 0;
+        let known_since = edge.seen.known_since.get(&check.customer);
+        let Some(since) = known_since.filter(|_| is_steady && !edge.checks().any(is_larger)) else {
+            return;
         };
-        if !self.edges[edge].serves() {
-            self.check_ended(edge, &waiting, Outcome::Unavailable);
-            return number;
-        }
-        if purpose == Purpose::Load
-            && self.stops_in_check(edge)
-            && let Some(limits) = self.look_up(edge, &waiting)
-        {
-            let begun = Begun {
-                waiting,
-                limits,
-                read_at: self.now,
-            };
-            self.stop_in_check(edge, begun);
-            return number;
-        }
-        let outcome = self.try_check(edge, &mut waiting);
-        if outcome != Some(Outcome::Admitted) {
-            self.expect_lack(edge, &waiting);
-        }
-        match outcome {
-            Some(outcome) => self.check_ended(edge, &waiting, outcome),
-            None => {
-                self.check_waits(edge, &waiting);
-                self.edges[edge].waiting.push(waiting);
+        for (of, _) in cells {
+            // The node with the clock that is furthest ahead may lead.
+            let begins =
+                (self.truth.begins(*of)).saturating_sub(self.scenario.clocks.range(0).most);
+            let is_first = edge
+                .seen
+                .cell(*of)
+                .is_none_or(|it| (it.used, it.held) == (0, 0));
+            if is_first && since + READY_MS < begins && self.truth.is_in_use(number, *of, self.now)
+            {
+                self.truth.waits_for_window(number, *of, self.now);
             }
         }
-        self.move_on(edge);
-        number
     }
 
-    /// An edge that stood still in the middle of a check goes on with it.
-    pub(super) fn go_on_with_check(&mut self, edge: usize, begun: Begun) -> Option<Outcome> {
-        let Begun {
-            mut waiting,
-            limits,
-            read_at,
-        } = begun;
-        let outcome = self.take(edge, &mut waiting, &limits, read_at);
-        match outcome {
-            Some(outcome) => self.check_ended(edge, &waiting, outcome),
-            None => self.edges[edge].waiting.push(waiting),
-        }
-        self.move_on(edge);
-        outcome
-    }
-
-    /// One try; `None` while there is hope.
-    fn try_check(&mut self, edge: usize, waiting: &mut Waiting) -> Option<Outcome> {
-        match self.look_up(edge, waiting) {
-            Some(limits) => self.take(edge, waiting, &limits, self.now),
-            None if self.edges[edge].denied.contains(&waiting.customer) => Some(Outcome::Denied),
-            None => self.given_up(waiting),
-        }
-    }
-
-    fn given_up(&self, waiting: &Waiting) -> Option<Outcome> {
-        (self.now >= waiting.deadline).then_some(Outcome::Unavailable)
-    }
-
-    /// What a check takes from, by the clock as it is now; `None` while the edge does not know that.
-    fn look_up(&mut self, edge: usize, waiting: &Waiting) -> Option<Vec<Open>> {
-        let asked = &self.edges[edge];
-        let is_fresh = asked.is_fresh(self.now, self.scenario.max_stale_ms);
-        if !is_fresh || asked.denied.contains(&waiting.customer) {
-            return None;
-        }
-        let limits = self.limits_of(edge, waiting);
-        if limits.is_none() {
-            self.resolve_customer(edge, waiting.customer, waiting.cost);
-        }
-        limits
-    }
-
-    /// Takes from everything or from nothing; the clock was read at `read_at`.
-    fn take(
+    /// Judges a decision. `before` has the used units of the edge's cells before the last attempt, if
+    /// the check may pass without units, and `grants` are those of issuers that it has used.
+    pub(super) fn judge(
         &mut self,
         edge: usize,
-        waiting: &mut Waiting,
-        limits: &[Open],
+        check: &Check,
+        Decided(decision, holds): Decided,
+        (before, grants): (&[(AccountId, Units)], &[AskNo]),
         read_at: u64,
-    ) -> Option<Outcome> {
-        let now = self.now;
-        let mono = self.edges[edge].mono(read_at);
-        let given_up = self.given_up(waiting);
-        let priced = self.price_of(edge, waiting);
-        let lacking: Vec<&Open> = limits
-            .iter()
-            .filter(|open| open.cell.free() < priced.of(open))
-            .collect();
-        if lacking.is_empty() {
-            if let Err(end) = self.take_shares(edge, waiting, read_at) {
-                return end.or(given_up);
-            }
-            self.check_revoked(edge, waiting.customer, read_at);
-            let at = (now, read_at);
-            let reserves = waiting.purpose == Purpose::Reserve;
-            for open in limits {
-                let cost = priced.of(open);
-                if reserves {
-                    open.cell.hold(cost);
-                    self.truth.reserve(edge, open.observed, cost, at);
-                } else {
-                    open.cell.spend(cost);
-                    self.truth.admit(edge, open.observed, cost, at);
-                }
-            }
-            if reserves {
-                self.reserve(edge, waiting, limits);
-            } else {
-                self.count_usage(edge, waiting.customer, &priced);
-                let costs = self.scenario.costs(waiting.only, waiting.cost);
-                (self.truth.naive.meters).admit(edge, waiting.customer, costs);
-            }
-            let edge = &mut self.edges[edge];
-            if let Some(caller) = edge.known.get_mut(&waiting.customer) {
-                caller.used_at = now;
-            }
-            return Some(Outcome::Admitted);
-        }
-        let refused = |open: &&Open| {
-            open.cell
-                .refusal()
-                .is_some_and(|refusal| refusal.refuses(mono, priced.of(open) - open.cell.free()))
+    ) {
+        let reason = decision.reason();
+        let outcome = match reason {
+            Reason::Unavailable | Reason::Emergency => Outcome::Unavailable,
+            Reason::QuotaExceeded => Outcome::Refused,
+            Reason::RateLimited | Reason::ConcurrencyExceeded => Outcome::Throttled,
+            _ if decision.is_allowed() => Outcome::Admitted,
+            _ => Outcome::Denied,
         };
-        let refusing = lacking.iter().find(|open| refused(open));
-        if let Some(open) = refusing {
-            // A revoked key's own accounts have no limit any more, and its edge may not know yet.
-            let is_revoked =
-                self.revoked_at.is_some() && self.scenario.is_revoked(waiting.customer);
-            if self.busy && self.scenario.is_healthy() && !is_revoked {
-                let lost = self.lost_in_handovers(open.observed);
-                self.truth
-                    .refused_in_health(edge, open.observed, (priced.of(open), lost), now);
-            }
-            return Some(Outcome::Refused);
-        }
-        if let Some(lessee) = &mut self.edges[edge].lessee {
-            for open in &lacking {
-                lessee.handle_want(mono, &open.account, priced.of(open));
-            }
-        }
-        given_up
-    }
-
-    /// What a check takes from; `None` while nobody has said whom it is for.
-    fn limits_of(&mut self, edge: usize, waiting: &Waiting) -> Option<Vec<Open>> {
-        let mut limits = self.purse(edge, waiting.customer)?.to_vec();
-        let priced = self.price_of(edge, waiting);
-        // Without the licensing model all quotas count one meter, so the check picks its own.
-        let only = waiting.only.filter(|_| !self.scenario.licensing);
-        limits.retain(|open| {
-            waiting.purpose != Purpose::Shares
-                && priced.meets(open)
-                && only.is_none_or(|only| only == open.limit)
-        });
-        Some(limits)
-    }
-
-    fn price_of(&self, edge: usize, waiting: &Waiting) -> Priced {
-        let costs = self.scenario.costs(waiting.only, waiting.cost);
-        self.price(edge, waiting.customer, costs)
-    }
-
-    /// A check was not admitted at once. On a healthy network that is because units are lacking, whoever leaves.
-    fn expect_lack(&mut self, edge: usize, waiting: &Waiting) {
-        if !(self.busy && self.scenario.is_healthy()) || waiting.wants.is_any() {
-            return;
-        }
-        let limits = self.limits_of(edge, waiting).unwrap_or_default();
-        let has_all = |open: &Open| open.cell.free() >= self.price_of(edge, waiting).of(open);
-        if let Some(open) = limits.first().filter(|_| limits.iter().all(has_all)) {
-            let text = format!(
-                "e{edge} holds {} units and does not admit {}",
-                open.cell.free(),
-                waiting.cost
-            );
-            self.truth
-                .fail("P6 held units are served", Some(&open.account), text);
-        }
-    }
-
-    /// A check found too little. On a healthy network not because a window has just begun: its first unit lies ready.
-    fn check_waits(&mut self, edge: usize, waiting: &Waiting) {
-        if !(self.busy && self.scenario.is_healthy() && waiting.cost == 1) {
-            return;
-        }
-        // One that waits for more than there is has its edge hand in everything.
-        let has_more = |other: &Waiting| other.customer == waiting.customer && other.cost > 1;
-        if self.edges[edge].waiting.iter().any(has_more) {
-            return;
-        }
-        for open in self.limits_of(edge, waiting).into_iter().flatten() {
-            let begins = self.truth.begins(open.observed);
-            let is_first = open.cell.used() == 0 && open.cell.held() == 0;
-            // A rate may have let nothing pass before; without one whoever is known has used something.
-            let is_used = !self.scenario.shares.is_on()
-                || self.truth.is_in_use(edge, open.observed, self.now);
-            let is_steady = self.scenario.handover_gap_ms.is_none();
-            if is_first
-                && is_used
-                && is_steady
-                && self.expects_units(edge, waiting.customer, begins)
-            {
-                self.truth.waits_for_window(edge, open.observed, self.now);
-            }
-        }
-    }
-
-    /// Tries every waiting check of an edge again, first come, first served.
-    pub(super) fn retry_waiting(&mut self, edge: usize) {
-        let waiting = std::mem::take(&mut self.edges[edge].waiting);
-        for mut check in waiting {
-            match self.try_check(edge, &mut check) {
-                Some(outcome) => self.check_ended(edge, &check, outcome),
-                None => self.edges[edge].waiting.push(check),
-            }
-        }
-    }
-
-    fn check_ended(&mut self, edge: usize, check: &Waiting, outcome: Outcome) {
-        self.story.hash.add(check.number * 8 + outcome as u64);
         self.story.tell(self.now, || {
-            let customer = super::catalog::customer(check.customer);
             format!(
-                "{} check {} of {} units of {customer}: {outcome:?}",
+                "{} c{} {check:?}: {reason:?}",
                 Actor::Edge(edge),
-                check.number,
-                check.cost
+                check.customer
             )
         });
-        if outcome == Outcome::Refused {
-            self.reach(Situation::RefusedWithNothingLeft);
+        self.check_reason(edge, check, &decision, outcome);
+        if decision.is_allowed() && check.path != Path::Public {
+            let accounts = self.note_admitted(edge, check, &decision, before, read_at);
+            self.begin_request(edge, check, holds, accounts, grants);
         }
-        match check.purpose {
-            Purpose::Load | Purpose::Reserve => {}
-            Purpose::Probe => self.probe_ended(edge, check.number, outcome),
-            Purpose::Shares => self.share_check_ended(&check.wants, outcome),
-        }
+        self.check_ended(edge, check, outcome);
     }
 
-    /// The process that a check waited in is gone.
-    pub(super) fn check_lost(&mut self, edge: usize, check: &Waiting) {
-        self.check_ended(edge, check, Outcome::Unavailable);
-    }
-
-    /// The load: one check, and the next one's time.
-    pub(super) fn next_check(&mut self) {
-        if !self.busy {
-            return;
-        }
-        let is_played = self.script.checks.begin(&mut self.random.work);
-        let (low, high) = self.scenario.check_gap_ms;
-        let gap = self.random.work.between(low, high);
-        self.at(gap, Event::Check);
-        if self.now < self.silent_until {
-            return;
-        }
-        let work = &mut self.random.work;
-        let hot = work.chance(850);
-        let edges = if hot {
-            self.scenario.hot_edges
-        } else {
-            self.edges.len()
-        };
-        let edge = work.index(edges);
-        let customer = work.index(self.scenario.customers.len());
-        let limits = &self.scenario.customers[customer];
-        let least = limits.iter().map(|limit| limit.quota).min().unwrap_or(1);
-        let only = work.chance(600).then(|| work.index(limits.len()));
-        let quota = only.map_or(least, |only| limits[only].quota);
-        let most = (quota / 1000 * self.scenario.cost_per_mille)
-            .max(quota.min(1000) * self.scenario.cost_per_mille / 1000)
-            .max(1);
-        let debt = self.scenario.debt && work.chance(100);
-        let cost = if work.chance(500) {
-            1
-        } else {
-            work.between(1, most)
-        };
-        // On a healthy network half of them come to every edge at once, so that grants and recalls cross.
-        let everywhere = self.scenario.is_healthy() && work.chance(500);
-        if !is_played {
-            return;
-        }
-        let wants = self.draw_wants(cost);
-        let purpose = if self.draw_reserving() {
-            Purpose::Reserve
-        } else {
-            Purpose::Load
-        };
-        if debt {
-            self.record_without_lease(edge, customer);
-        } else if everywhere {
-            for edge in 0..self.edges.len() {
-                self.check(edge, customer, only, cost, purpose, wants);
+    /// Checks that a decision has a cause in the catalog or in the faults of the run.
+    fn check_reason(&mut self, edge: usize, check: &Check, decision: &Decision, outcome: Outcome) {
+        let (scenario, customer) = (&self.scenario, check.customer);
+        let (terms, reason) = (scenario.terms[customer], decision.reason());
+        let is_forbidden = matches!(check.path, Path::Forbidden | Path::Unknown);
+        // An edge may decide by a catalog from before the first change.
+        let is_set_up = decision.outcome.revision.index >= self.set_up_at.unwrap_or(u64::MAX);
+        let is_revoked = scenario.is_revoked(customer) && self.revoked_at.is_some();
+        let is_healthy = self.busy && scenario.is_healthy() && !is_revoked;
+        let by = decision.refused_by().map(|name| name.as_str());
+        let quota = by.and_then(|name| Some((customer, catalog::quota_named(name, check.user)?)));
+        let is_record = check.purpose == Purpose::Record;
+        let is_needed = check.was_known
+            && terms.on_unavailable == OnUnavailable::Allow
+            && terms.seats.is_none()
+            && scenario.customers[customer].len() <= PER_USER
+            && matches!(check.purpose, Purpose::Load | Purpose::Record)
+            && !is_forbidden;
+        let broken = match outcome {
+            _ if decision.is_allowed() && is_forbidden => Some("routes are enforced"),
+            _ if !decision.is_allowed() && quota.is_some_and(|it| scenario.is_shadow(it)) => {
+                Some("a shadow limit refuses nothing")
             }
-        } else {
-            let ask = Ask {
-                customer,
-                only,
-                cost,
-                wants,
-                purpose,
-            };
-            self.ask(edge, ask);
-        }
-    }
-
-    /// A client's request reaches an edge.
-    pub(super) fn ask(&mut self, edge: usize, ask: Ask) {
-        if self.hold(Event::Ask { edge, ask }).is_some() {
-            let Ask {
-                customer,
-                only,
-                cost,
-                wants,
-                purpose,
-            } = ask;
-            self.check(edge, customer, only, cost, purpose, wants);
-        }
-    }
-
-    /// Use that no lease covers, as `record` allows it: billed, and nobody else's units.
-    fn record_without_lease(&mut self, number: usize, customer: usize) {
-        let now = self.now;
-        let units = self.random.work.between(1, 5);
-        if !self.edges[number].serves() || !self.runs(Actor::Edge(number)) {
-            return;
-        }
-        let limits = self.purse(number, customer);
-        let first = limits.and_then(|limits| limits.first()).cloned();
-        let edge = &mut self.edges[number];
-        let mono = edge.mono(now);
-        let (Some(open), Some(reporter)) = (first, &mut edge.reporter) else {
-            return;
+            Outcome::Unavailable if reason == Reason::Emergency => {
+                self.reach(Situation::FailedOpen);
+                let may = is_record || terms.on_unavailable != OnUnavailable::Deny;
+                (!may).then_some("P1 only limits that say so fail open")
+            }
+            Outcome::Unavailable => is_needed.then_some("P1 limits that say so fail open"),
+            Outcome::Denied if reason == Reason::SeatLimit => {
+                self.reach(Situation::NoSeatLeft);
+                terms.seats.is_none().then_some("P3 a denial has a cause")
+            }
+            Outcome::Denied => {
+                (is_set_up && !is_forbidden && !is_revoked).then_some("P3 a denial has a cause")
+            }
+            Outcome::Refused => {
+                self.reach(Situation::RefusedWithNothingLeft);
+                let charges = check.charges(&self.scenario, check.cost);
+                let charge = charges.into_iter().find(|(limit, _)| Some(*limit) == quota);
+                let refused = charge
+                    .and_then(|(limit, cost)| Some((self.account_of(decision, limit)?, cost)));
+                if let Some((of, cost)) = refused.filter(|_| is_healthy) {
+                    let lost = self.lost_in_handovers(of);
+                    (self.truth).refused_in_health(edge, of, (cost, lost), self.now);
+                }
+                refused.is_none().then_some("P3 a denial has a cause")
+            }
+            Outcome::Throttled if by == Some(catalog::THROTTLE) => {
+                self.reach(Situation::OverageThrottled);
+                let of = self
+                    .account_of(decision, (customer, 0))
+                    .filter(|_| is_healthy);
+                let is_early =
+                    of.is_some_and(|of| self.truth.is_far_from_quota(of, check.cost, self.now));
+                is_early.then_some("P3 only overage is throttled")
+            }
+            Outcome::Throttled | Outcome::Admitted => None,
         };
-        reporter.add_spent(mono, &open.account, 0, units);
-        self.truth.admit_unleased(number, open.observed, units, now);
+        if reason == Reason::Shadow {
+            self.reach(Situation::ShadowWouldRefuse);
+        }
+        if let Some(name) = broken {
+            let text = format!("e{edge} answers {reason:?} by {by:?} to {check:?}");
+            self.truth.fail(name, None, text);
+        }
+    }
+
+    /// Tells the observer about an admitted check, and returns the accounts of its quotas.
+    fn note_admitted(
+        &mut self,
+        edge: usize,
+        check: &Check,
+        decision: &Decision,
+        before: &[(AccountId, Units)],
+        read_at: u64,
+    ) -> Vec<usize> {
+        let (customer, now) = (check.customer, self.now);
+        let is_offline = decision.reason() == Reason::Emergency;
+        let is_record = check.purpose == Purpose::Record;
+        if !is_offline {
+            self.check_revoked(edge, customer, read_at);
+        }
+        if self.scenario.terms[customer].seats.is_some() && !is_offline && !is_record {
+            self.truth.check_seat(edge, customer, check.user);
+        }
+        let seen = &mut self.edges[edge].seen;
+        seen.known_since.entry(customer).or_insert(now);
+        seen.used_at = now;
+        let fails_open =
+            is_offline && self.scenario.terms[customer].on_unavailable == OnUnavailable::Allow;
+        let mut accounts = Vec::new();
+        for (limit, cost) in check.charges(&self.scenario, check.cost) {
+            let Some(of) = self.account_of(decision, limit) else {
+                let text = format!("e{edge} has no account of limit {limit:?} for {check:?}");
+                self.truth.fail("I3 over-issue", None, text);
+                continue;
+            };
+            accounts.push(of);
+            if !is_offline {
+                self.truth.is_current(edge, of, read_at);
+            }
+            if limit.1 >= PER_USER {
+                self.reach(Situation::CountedPerUser);
+            }
+            let is_shadow = self.scenario.is_shadow(limit);
+            if check.purpose == Purpose::Reserve {
+                self.truth.reserve(edge, of, cost, now);
+            } else if is_record || fails_open || is_shadow {
+                // Only the cell can tell how much of this was leased.
+                let leased = self.used_since(edge, of, before).min(cost);
+                self.truth.admit(edge, of, leased, now);
+                self.truth.admit_unleased(edge, of, cost - leased, now);
+            } else {
+                self.truth.admit(edge, of, cost, now);
+            }
+        }
+        if check.purpose != Purpose::Reserve {
+            (self.truth).meter(edge, customer, check.costs(&self.scenario, check.cost), now);
+        }
+        accounts
+    }
+
+    /// The units that an edge's cell has counted since it had those of `before`.
+    fn used_since(&self, edge: usize, of: usize, before: &[(AccountId, Units)]) -> Units {
+        let account = self.truth.account(of);
+        let mut cells = self.edges[edge].process.iter().flat_map(|it| it.quotas());
+        let used = cells
+            .find(|(it, _)| **it == account)
+            .map_or(0, |(_, cell)| cell.used);
+        let before = before.iter().find(|(it, _)| *it == account);
+        used.saturating_sub(before.map_or(0, |(_, used)| *used))
+    }
+
+    fn check_ended(&mut self, edge: usize, check: &Check, outcome: Outcome) {
+        self.story.hash.add(check.number * 8 + outcome as u64);
+        match check.purpose {
+            Purpose::Probe => self.probe_ended(edge, check.number, outcome),
+            Purpose::Shares => self.share_check_ended(check.wants, outcome),
+            _ => {}
+        }
+    }
+
+    /// Ends a check whose edge is not running.
+    pub(super) fn check_lost(&mut self, edge: usize, check: &Check) {
+        self.check_ended(edge, check, Outcome::Unavailable);
     }
 }

@@ -40,6 +40,11 @@ impl MonoClock {
         Mono(self.ahead + now * self.pace / TRUE)
     }
 
+    /// What it shows, in nanoseconds.
+    pub(super) fn nanos(self, now: u64) -> u64 {
+        self.ahead * 1_000_000 + now * self.pace * (1_000_000 / TRUE)
+    }
+
     /// From now on it shows so much more.
     pub(super) fn leap(&mut self, ms: u64) {
         self.ahead += ms;

@@ -1,370 +1,340 @@
-//! The driver of a simulated edge, which manages its process, connections and session.
+//! Runs real edges: starts and stops their processes, and gives them time, messages and a disk.
 //!
-//! Checks are in [`super::check`], usage reports in [`super::metering`], and the change from one
-//! window to the next in [`super::windows`].
+//! [`super::check`] makes their checks, and [`super::inspect`] shows the observer what they hold.
 
 use super::catalog;
-use super::cell::SimCell;
-use super::check::Waiting;
+use super::check::{Check, Decided};
 use super::clock::MonoClock;
-use super::freshness::Freshness;
-use super::journal::Journal;
+use super::connections::Link;
+use super::inspect::Seen;
+use super::nemesis::Undo;
 use super::network::Actor;
-use super::reservations::Reservations;
-use super::shares::Shares;
+use super::requests::Request;
 use super::situations::Situation;
-use super::windows::Caller;
-use super::wire::{Resolved, Wire};
+use super::wire::Wire;
 use super::world::{Event, World};
-use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
-use tollgate_core::base::ids::{Boot, Incarnation, LeaseNo, Nonce, Seq, SessionId, Units};
-use tollgate_core::base::time::{LedgerClock, LedgerTime, Mono, Received};
-use tollgate_core::model::account::{AccountId, Name};
-use tollgate_core::model::tariff::Tariff;
-use tollgate_core::protocol::command::{OpenSession, OpenSessionReply};
-use tollgate_core::protocol::message::{SharesOutcome, SlotOutcome, SlotShares};
-use tollgate_core::quota::lessee::{Lessee, LesseeCell as _, LesseeOutput};
-use tollgate_core::quota::reporter::Reporter;
-use tollgate_core::shares::drift::Marks;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Wake;
+use std::time::Duration;
+use tollgate_core::base::ids::{AskNo, NodeId};
+use tollgate_core::base::time::Mono;
+use tollgate_edge::simulation::{Action, LinkEvent, LinkOutput, SimulatedEdge};
+use tollgate_edge::{EdgeConfig, NodeConfig, TlsConfig};
 
-/// Pause between two measurements of the cells.
-const TICK_MS: u64 = 250;
-/// How often a crash takes the disk with the journal along.
-const JOURNAL_LOST_PER_MILLE: u64 = 100;
-/// Pause between two looks while a check waits.
-const WAKE_MS: u64 = 50;
-/// Repeat of what was not answered: hello, open, resolve.
-const REPEAT_MS: u64 = 400;
-/// After an outdated answer to a lookup, another node is asked this soon, as the real edge does.
-const ELSEWHERE_MS: u64 = 15;
-/// A node that answered no keepalive for this long counts as lost, whatever else it said: a late welcome may
-/// speak of a contact that another greeting has replaced.
-const LINK_TTL_MS: u64 = 3000;
-/// How often it says to every node that it lives.
+/// How often an edge sends keepalives.
 pub(super) const KEEPALIVE_MS: u64 = 1000;
-/// How far an edge's own wall clock is ahead, for the planted fault that goes by it.
-const WALL_AHEAD_MS: u64 = 20_000;
+/// The most usage, in ms, that an edge with a journal may lose in a crash.
+pub(super) const JOURNAL_INTERVAL_MS: u64 = 1000;
+/// How long a check waits.
+const COLD_DEADLINE_MS: u64 = 1500;
+/// How long a graceful shutdown may take.
+const CLOSE_MS: u64 = 10_000;
+/// How long a write to the journal takes.
+const SYNC_MS: (u64, u64) = (1, 40);
+/// How often a crash destroys the journal too.
+const JOURNAL_LOST_PER_MILLE: u64 = 100;
 
-/// An edge's connection to a node.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Link {
-    pub(super) boot: Option<Boot>,
-    asked_at: Option<u64>,
-    heard_at: u64,
-    told_at: Option<u64>,
+/// An edge polls its tasks at most this often before time passes.
+const ROUNDS_MAX: usize = 20_000;
+
+/// A future that uses an edge's handle. If it is a check of the load, it ends with a decision.
+pub(super) type Work = Pin<Box<dyn Future<Output = Option<Decided>>>>;
+
+/// Notes that a task was woken, by a number that is higher than that of all earlier wake-ups. It is 0
+/// otherwise.
+struct Woken(AtomicU64);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        static LAST: AtomicU64 = AtomicU64::new(2);
+        (self.0).store(LAST.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
+    }
 }
 
-/// A resolve under way.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Resolving {
-    lease_no: LeaseNo,
-    need: u64,
-    due_at: u64,
-    tries: usize,
-    /// A change of the catalog waits for its answer.
-    pub(super) is_refresh: bool,
+/// Something that the application of an edge is waiting for.
+struct Task {
+    work: Work,
+    woken: Arc<Woken>,
+    /// When it must be polled even if nothing wakes it.
+    deadline: Mono,
+    check: Option<Check>,
+    /// The grants that issuers of rates have made to it.
+    grants: Vec<AskNo>,
 }
 
-/// A simulated edge: the state of its process, and its journal on disk.
+impl Task {
+    fn woken_as(&self) -> u64 {
+        self.woken.0.load(Ordering::Relaxed)
+    }
+}
+
+/// How far an edge is with a graceful shutdown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Leaving {
+    #[default]
+    No,
+    /// It takes no new requests, and waits for the running ones.
+    Draining,
+    Closing,
+}
+
+/// The machine of one edge.
+#[derive(Default)]
 pub(super) struct Edge {
-    pub(super) number: usize,
-    pub(super) up: bool,
     pub(super) start: u32,
+    /// `None` while it is down.
+    pub(super) process: Option<Box<SimulatedEdge>>,
     pub(super) keeps_journal: bool,
-    /// On disk.
-    pub(super) journal: Journal,
+    /// The bytes of its journal while it is down.
+    disk: Vec<u8>,
     mono: MonoClock,
-    /// What its own wall clock showed at the run's first moment: nothing may go by it.
-    wall: u64,
-    ledger_clock: LedgerClock,
-    /// Which changes of the catalog it has acted on, and when that was last proved current.
-    pub(super) freshness: Freshness,
-    pub(super) session: Option<SessionId>,
-    opening: Option<(OpenSession, u64, usize)>,
-    pub(super) lessee: Option<Lessee<SimCell>>,
-    /// Beside it, in runs with rates and permits.
-    pub(super) shares: Option<Shares>,
-    /// What its leases said of each account that it handed in.
-    pub(super) surrendered: BTreeMap<AccountId, (LeaseNo, Units)>,
-    pub(super) reporter: Option<Reporter>,
     pub(super) links: Vec<Link>,
-    pub(super) known: BTreeMap<usize, Caller>,
-    pub(super) resolving: BTreeMap<usize, Resolving>,
-    /// Customers whose key is revoked.
-    pub(super) denied: BTreeSet<usize>,
-    pub(super) waiting: Vec<Waiting>,
-    pub(super) reservations: Reservations,
-    /// Use handed to the reporter, of each account.
-    pub(super) reported: BTreeMap<AccountId, u64>,
-    /// Usage by customer and meter that the reporter has not been told of.
-    pub(super) usage: BTreeMap<(usize, Name), u64>,
-    /// The tariff of each customer that it has resolved.
-    pub(super) tariffs: BTreeMap<usize, Rc<Tariff>>,
-    pub(super) checkpoint_at: u64,
-    /// The process ends while its next journal write is not synced.
+    tasks: Vec<Task>,
+    /// The requests that were admitted and have not ended, by the numbers of their checks.
+    pub(super) requests: BTreeMap<u64, Request>,
+    pub(super) seen: Seen,
+    /// The time of the next [`Event::EdgeWake`].
+    wakes_at: u64,
+    /// It crashes while it writes its next report.
     pub(super) crashes_at_next_write: bool,
-    pub(super) report_to: usize,
-    pub(super) last_sent: Option<Seq>,
-    woken: bool,
-    /// Hands everything in and closes its session.
-    pub(super) leaving: bool,
-    /// Cells of the last synced journal, for the planted fault that resumes them.
-    pub(super) old_book: Vec<(AccountId, u64)>,
+    pub(super) leaving: Leaving,
 }
 
 impl Edge {
-    pub(super) fn new(number: usize, nodes: usize, keeps_journal: bool) -> Self {
+    pub(super) fn new(nodes: usize, keeps_journal: bool) -> Self {
         Self {
-            number,
-            up: false,
-            start: 0,
             keeps_journal,
-            journal: Journal::default(),
-            mono: MonoClock::default(),
-            wall: 0,
-            ledger_clock: LedgerClock::default(),
-            freshness: Freshness::default(),
-            session: None,
-            opening: None,
-            lessee: None,
-            shares: None,
-            surrendered: BTreeMap::new(),
-            reporter: None,
             links: vec![Link::default(); nodes],
-            known: BTreeMap::new(),
-            resolving: BTreeMap::new(),
-            denied: BTreeSet::new(),
-            waiting: Vec::new(),
-            reservations: Reservations::default(),
-            reported: BTreeMap::new(),
-            usage: BTreeMap::new(),
-            tariffs: BTreeMap::new(),
-            checkpoint_at: 0,
-            crashes_at_next_write: false,
-            report_to: 0,
-            last_sent: None,
-            woken: false,
-            leaving: false,
-            old_book: Vec::new(),
+            ..Self::default()
         }
-    }
-
-    pub(super) fn mono(&self, now: u64) -> Mono {
-        self.mono.read(now)
-    }
-
-    /// Its monotonic clock leaps.
-    pub(super) fn leap(&mut self, ms: u64) {
-        self.mono.leap(ms);
-    }
-
-    pub(super) fn holds_units(&self) -> bool {
-        let mut cells = self.lessee.iter().flat_map(|lessee| lessee.cells());
-        cells.any(|(_, cell)| cell.held() > 0)
-    }
-
-    /// The least that ledger time can be, as far as this edge knows.
-    pub(super) fn ledger_time(&self, now: u64) -> LedgerTime {
-        if tollgate_core::planted::window_rolled_by_the_edges_own_clock() {
-            return LedgerTime(self.wall + now);
-        }
-        if tollgate_core::planted::windows_as_they_were_resolved() {
-            return LedgerTime(0);
-        }
-        self.ledger_clock.read(self.mono(now))
-    }
-
-    /// The date that it gives to usage which it collects now.
-    pub(super) fn usage_date(&self, now: u64) -> Option<LedgerTime> {
-        self.ledger_clock.estimate(self.mono(now))
-    }
-
-    /// Whether what it knows was proved lately enough to decide on it.
-    pub(super) fn is_fresh(&self, now: u64, max_stale_ms: u64) -> bool {
-        let now = self.mono(now);
-        let fresh_at = self.freshness.fresh_at();
-        fresh_at.is_some_and(|at| {
-            now.since_ms(at) <= max_stale_ms || tollgate_core::planted::stale_view_trusted()
-        })
     }
 
     pub(super) fn identity(number: usize) -> String {
         format!("edge-{number}")
     }
 
-    pub(super) fn lose_link(&mut self, node: usize) {
-        self.links[node] = Link::default();
+    pub(super) fn mono(&self, now: u64) -> Mono {
+        self.mono.read(now)
     }
 
-    /// Whether it may admit checks.
+    /// Makes its monotonic clock jump.
+    pub(super) fn leap(&mut self, ms: u64) {
+        self.mono.leap(ms);
+    }
+
+    /// Its process, with the clock set to `now`.
+    pub(super) fn at(&mut self, now: u64) -> Option<&mut SimulatedEdge> {
+        let process = self.process.as_mut()?;
+        process.set_time(self.mono.nanos(now), self.mono.read(now));
+        Some(process)
+    }
+
+    /// True if its application takes requests.
     pub(super) fn serves(&self) -> bool {
-        self.up && self.lessee.is_some() && !self.leaving
+        self.process.is_some() && self.leaving == Leaving::No
+    }
+
+    /// The checks that are waiting.
+    pub(super) fn checks(&self) -> impl Iterator<Item = &Check> {
+        self.tasks.iter().filter_map(|task| task.check.as_ref())
+    }
+
+    /// Adds a task, which the next [`World::run_edge`] polls.
+    pub(super) fn spawn(&mut self, work: Work, check: Option<Check>) {
+        self.tasks.push(Task {
+            work,
+            woken: Arc::new(Woken(AtomicU64::new(1))),
+            deadline: Mono(0),
+            check,
+            grants: Vec::new(),
+        });
     }
 }
 
+fn node_number(id: NodeId) -> usize {
+    usize::try_from(id.0 - 1).unwrap_or(0)
+}
+
 impl World {
-    /// An edge starts from what its journal holds.
-    pub(super) fn start_edge(&mut self, number: usize) {
-        let mono = MonoClock::draw(&mut self.random.disk);
-        let wall = self.scenario.clocks.begin + self.random.disk.below(WALL_AHEAD_MS);
-        let drawn = self.random.disk.next();
-        let nodes = self.nodes.len();
-        let first_node = self.random.work.index(nodes);
-        let edge = &mut self.edges[number];
-        if edge.up {
-            return;
-        }
-        let (start, keeps) = (edge.start + 1, edge.keeps_journal);
-        let (journal, old_book) = (
-            std::mem::take(&mut edge.journal),
-            std::mem::take(&mut edge.old_book),
-        );
-        *edge = Edge {
-            start,
-            up: true,
-            mono,
-            wall,
-            old_book,
-            ..Edge::new(number, nodes, keeps)
+    fn edge_config(&self) -> EdgeConfig {
+        let node = |node: &super::node::Node| NodeConfig {
+            id: node.id(),
+            address: String::new(),
         };
-        edge.journal = journal;
-        let nonce = edge.journal.next_start(drawn);
-        let session = edge.journal.session;
-        self.story.tell(self.now, || {
-            format!("* e{number} starts, journal of session {session:?}")
-        });
-        self.open_session(number, session, nonce, first_node);
-        self.at(
-            1,
-            Event::EdgeTick {
-                edge: number,
-                start,
+        EdgeConfig {
+            cluster: catalog::name("simulated"),
+            nodes: self.nodes.iter().map(node).collect(),
+            tls: TlsConfig {
+                ca: PathBuf::new(),
+                certificate: PathBuf::new(),
+                key: PathBuf::new(),
             },
-        );
+            journal: None,
+            journal_interval: Duration::from_millis(JOURNAL_INTERVAL_MS),
+            report_spacing: Duration::from_millis(self.scenario.report_spacing_ms),
+            keepalive: Duration::from_millis(KEEPALIVE_MS),
+            cold_deadline: Duration::from_millis(COLD_DEADLINE_MS),
+            max_stale: Duration::from_millis(self.scenario.max_stale_ms),
+        }
     }
 
-    fn open_session(
-        &mut self,
-        number: usize,
-        session: Option<SessionId>,
-        nonce: Nonce,
-        node: usize,
-    ) {
-        let open = OpenSession {
-            session,
-            nonce,
-            identity: catalog::name(&Edge::identity(number)),
-            incarnation: Incarnation(1),
-        };
-        self.send(
-            Actor::Edge(number),
-            Actor::Node(node),
-            Wire::Open(open.clone()),
+    /// Starts an edge from what its journal holds, unless it is running.
+    pub(super) fn start_edge(&mut self, number: usize) {
+        let (mono, seed) = (
+            MonoClock::draw(&mut self.random.disk),
+            self.random.disk.next(),
         );
-        self.edges[number].opening = Some((open, self.now, node));
-    }
-
-    /// An edge's process ends; what its journal had synced stays, unless the disk goes with it.
-    pub(super) fn crash_edge(&mut self, number: usize) {
-        let now = self.now;
+        let config = self.edge_config();
         let edge = &mut self.edges[number];
-        if !edge.up {
+        if edge.process.is_some() {
             return;
         }
-        edge.up = false;
-        edge.shares = None;
-        self.end_pause_by_crash(number);
-        self.lose_reservations(number);
-        let edge = &mut self.edges[number];
-        let dead = &mut self.truth.naive.refunds.dead;
-        dead.extend(edge.lessee.as_ref().map(Lessee::boot));
-        let mut lost = 0;
-        for (_, cell) in edge.lessee.iter().flat_map(Lessee::cells) {
-            lost += cell.bury();
+        let disk = edge.keeps_journal.then(|| std::mem::take(&mut edge.disk));
+        match SimulatedEdge::start(&config, disk, seed) {
+            Ok(process) => {
+                *edge = Edge {
+                    start: edge.start + 1,
+                    process: Some(Box::new(process)),
+                    mono,
+                    ..Edge::new(self.nodes.len(), edge.keeps_journal)
+                };
+            }
+            Err(error) => {
+                return (self.truth).fail("I10 journal", None, format!("e{number}: {error}"));
+            }
         }
-        edge.journal.crash(&mut self.random.disk);
-        let keeps = edge.keeps_journal && !self.random.disk.chance(JOURNAL_LOST_PER_MILLE);
-        let is_lost = edge.keeps_journal && !keeps;
-        if !keeps {
-            edge.journal = Journal::default();
+        self.story.tell(self.now, || format!("* e{number} starts"));
+        self.run_edge(number);
+    }
+
+    pub(super) fn start_edge_later(&mut self, number: usize, most_ms: u64) {
+        let delay = 10 + self.random.faults.below(most_ms);
+        self.at(delay, Event::StartEdge { edge: number });
+    }
+
+    /// Kills an edge. Its journal keeps what was synced, unless the disk is lost too.
+    pub(super) fn crash_edge(&mut self, number: usize) {
+        if self.edges[number].process.is_none() {
+            return;
         }
-        if is_lost {
-            self.reach(Situation::JournalLost);
-        }
-        self.truth.edge_crashed(number, keeps, now);
-        let stopped = std::mem::take(&mut self.edges[number].waiting);
-        for waiting in stopped {
-            self.check_lost(number, &waiting);
-        }
-        self.story.tell(now, || {
-            let with = if keeps { "with" } else { "without" };
+        let keeps_journal = self.edges[number].keeps_journal;
+        let is_lost = keeps_journal && self.random.disk.chance(JOURNAL_LOST_PER_MILLE);
+        self.story.tell(self.now, || {
             format!(
-                "* e{number} crashes with {lost} units in its cells and comes back {with} a journal"
+                "* e{number} crashes{}",
+                if is_lost {
+                    " and loses its journal"
+                } else {
+                    ""
+                }
             )
         });
+        self.end_process(number);
+        if is_lost {
+            self.edges[number].disk.clear();
+            self.reach(Situation::JournalLost);
+        }
+        (self.truth).edge_crashed(number, keeps_journal && !is_lost, self.now);
+    }
+
+    fn end_process(&mut self, number: usize) {
+        self.end_pause_by_crash(number);
+        self.lose_requests(number);
+        self.forget_cells(number);
+        let (edge, per_mille) = (&mut self.edges[number], self.random.disk.index(1001));
+        edge.disk = (edge.process.take().and_then(|it| it.crash(per_mille))).unwrap_or_default();
+        for check in std::mem::take(&mut edge.tasks)
+            .into_iter()
+            .filter_map(|task| task.check)
+        {
+            self.check_lost(number, &check);
+        }
+        self.close_all(Actor::Edge(number), None);
+        // Half of the nodes notice at once.
         for node in 0..self.nodes.len() {
             if self.random.network.chance(500) {
-                self.drop_contact(node, number);
+                self.close_all(Actor::Node(node), Some(Actor::Edge(number)));
             }
         }
     }
 
-    /// Time goes on at an edge.
-    pub(super) fn edge_tick(&mut self, number: usize, start: u32) {
-        if self.start_of(Actor::Edge(number)) != Some(start) {
-            return;
-        }
-        self.at(
-            TICK_MS,
-            Event::EdgeTick {
-                edge: number,
-                start,
-            },
-        );
-        self.keep_links(number);
-        self.repeat_opening(number);
-        self.repeat_resolves(number);
-        let mono = self.edges[number].mono(self.now);
-        if let Some(lessee) = &mut self.edges[number].lessee {
-            lessee.observe(mono);
-        }
-        self.observe_shares(number);
-        self.follow_changes(number);
-        self.roll_due(number);
-        if tollgate_core::planted::window_forgotten_before_its_use_is_reported() {
-            self.let_go(number);
-        }
-        self.expire_reservations(number, false);
-        self.meter(number);
-        self.let_go(number);
-        if self.edges[number].leaving {
-            self.leave(number);
-        }
-        self.move_on(number);
-    }
-
-    /// A look between two ticks, while something waits.
-    pub(super) fn edge_wake(&mut self, number: usize, start: u32) {
-        if self.start_of(Actor::Edge(number)) == Some(start) {
-            self.edges[number].woken = false;
-            self.move_on(number);
-        }
-    }
-
-    /// Tries the waiting checks again and sends what the lessee wants sent.
-    pub(super) fn move_on(&mut self, number: usize) {
-        self.retry_waiting(number);
-        self.drain_lessee(number);
-        self.drain_sharer(number);
-        self.send_reports(number);
+    /// Lets an edge handle its timers.
+    pub(super) fn wake_edge(&mut self, number: usize, start: u32) {
         let edge = &mut self.edges[number];
-        if !edge.woken && edge.up && !edge.waiting.is_empty() {
-            edge.woken = true;
+        if edge.start == start
+            && edge.wakes_at <= self.now
+            && let Some(process) = edge.at(self.now)
+        {
+            process.handle_timeout();
+            self.run_edge(number);
+        }
+    }
+
+    pub(super) fn finish_write(&mut self, number: usize, start: u32) {
+        let edge = &mut self.edges[number];
+        if edge.start == start
+            && let Some(process) = edge.at(self.now)
+        {
+            process.finish_write();
+            self.run_edge(number);
+        }
+    }
+
+    pub(super) fn tell_edge(&mut self, number: usize, event: LinkEvent) {
+        if let Some(process) = self.edges[number].at(self.now) {
+            process.handle_event(event);
+            self.run_edge(number);
+        }
+    }
+
+    /// Passes a message to an edge, unless that has closed the connection.
+    pub(super) fn edge_receives(&mut self, number: usize, node: usize, wire: Wire) {
+        let current = self.edges[number].links[node].connection;
+        match wire {
+            Wire::Welcome(id, arrival) if current == Some(id) => {
+                self.tell_edge(number, LinkEvent::Up(arrival));
+            }
+            Wire::ToEdge(id, message) if current == Some(id) => {
+                self.see_received(number, &message);
+                self.tell_edge(number, LinkEvent::Message(self.nodes[node].id(), message));
+            }
+            _ => {}
+        }
+    }
+
+    /// Carries out what an edge does, and polls its tasks, until it has to wait.
+    pub(super) fn run_edge(&mut self, number: usize) {
+        for round in 0.. {
+            if round == ROUNDS_MAX {
+                let checks: Vec<_> = self.edges[number].checks().collect();
+                let text = format!("e{number} spins without waiting, with the checks {checks:?}");
+                return self.truth.fail("L liveness", None, text);
+            }
+            while let Some(action) = self.edges[number]
+                .at(self.now)
+                .and_then(|it| it.poll_action())
+            {
+                self.carry_out(number, action);
+            }
+            if !self.poll_due_task(number) && !self.begin_to_close(number) {
+                break;
+            }
+        }
+        self.inspect(number);
+        let edge = &mut self.edges[number];
+        let Some(process) = &edge.process else { return };
+        let deadlines = edge.tasks.iter().map(|task| task.deadline);
+        let due = deadlines.fold(process.poll_timeout(), Mono::min);
+        let delay = edge.mono.ms_until(self.now, due).max(1);
+        if edge.wakes_at <= self.now || self.now + delay < edge.wakes_at {
+            edge.wakes_at = self.now + delay;
             let start = edge.start;
             self.at(
-                WAKE_MS,
+                delay,
                 Event::EdgeWake {
                     edge: number,
                     start,
@@ -373,409 +343,128 @@ impl World {
         }
     }
 
-    fn drain_lessee(&mut self, number: usize) {
-        loop {
-            let now = self.now;
-            let edge = &mut self.edges[number];
-            let mono = edge.mono(now);
-            let Some(lessee) = &mut edge.lessee else {
-                return;
-            };
-            let Some(output) = lessee.poll(mono) else {
-                return;
-            };
-            let node =
-                |id: tollgate_core::base::ids::NodeId| usize::try_from(id.0 - 1).unwrap_or(0);
-            match output {
-                LesseeOutput::Lease { to, lease } => {
-                    if edge.links[node(to)].boot.is_some() {
-                        self.surrenders(number, node(to), &lease);
-                        self.send(
-                            Actor::Edge(number),
-                            Actor::Node(node(to)),
-                            Wire::Lease(lease),
-                        );
-                    }
-                }
-                LesseeOutput::Held { to, held } => {
-                    self.send(Actor::Edge(number), Actor::Node(node(to)), Wire::Held(held));
-                }
-                LesseeOutput::Fenced => self.open_again(number),
-            }
-        }
+    /// Polls the oldest task that is due, and returns `false` if there is none.
+    fn poll_due_task(&mut self, number: usize) -> bool {
+        let edge = &self.edges[number];
+        let mono = edge.mono(self.now);
+        let due = (edge.tasks.iter()).position(|task| task.woken_as() > 0 || task.deadline <= mono);
+        due.map(|index| self.poll_task(number, index, self.now))
+            .is_some()
     }
 
-    /// A later boot of the session exists: a process with its journal's lock opens again.
-    pub(super) fn open_again(&mut self, number: usize) {
+    /// Polls the task that was added last. A check finds that the clock shows `read_at`.
+    pub(super) fn poll_newest_task(&mut self, number: usize, read_at: u64) {
+        self.poll_task(number, self.edges[number].tasks.len() - 1, read_at);
+    }
+
+    fn poll_task(&mut self, number: usize, index: usize, read_at: u64) {
         let edge = &mut self.edges[number];
-        if edge.opening.is_some() {
-            return;
-        }
-        if edge.leaving && !edge.keeps_journal {
-            // The session is closed, only the answer was lost.
-            self.left(number);
-            return;
-        }
-        if !edge.keeps_journal {
-            let text = format!("e{number} keeps no journal and was fenced");
-            self.truth.fail("fence", None, text);
-            return;
-        }
-        let nonce = edge.journal.next_start(self.random.disk.next());
-        let session = edge.session;
-        self.reach(Situation::EdgeFenced);
-        self.story.tell(self.now, || {
-            format!("* e{number} is fenced and opens again")
-        });
-        self.open_session(number, session, nonce, 0);
-    }
-
-    fn repeat_opening(&mut self, number: usize) {
-        let Some((open, at, node)) = self.edges[number].opening.clone() else {
-            return;
+        let Some(process) = &mut edge.process else {
+            return edge.tasks.clear();
         };
-        if self.now < at + REPEAT_MS {
-            return;
-        }
-        let next = (node + 1) % self.nodes.len();
-        self.send(
-            Actor::Edge(number),
-            Actor::Node(next),
-            Wire::Open(open.clone()),
-        );
-        self.edges[number].opening = Some((open, self.now, next));
-    }
-
-    fn keep_links(&mut self, number: usize) {
-        let now = self.now;
-        let edge = &mut self.edges[number];
-        let Some(lessee) = &edge.lessee else { return };
-        let (boot, sent) = (lessee.boot(), edge.mono.read(now));
-        let mut messages = Vec::new();
-        for (node, link) in edge.links.iter_mut().enumerate() {
-            if link.boot.is_some() && now > link.heard_at + LINK_TTL_MS {
-                *link = Link::default();
-            }
-            if link.boot.is_none() {
-                if link.asked_at.is_none_or(|at| now >= at + REPEAT_MS) {
-                    link.asked_at = Some(now);
-                    messages.push((node, Wire::Hello { boot }));
-                }
-            } else if link.told_at.is_none_or(|at| now >= at + KEEPALIVE_MS) {
-                link.told_at = Some(now);
-                messages.push((node, Wire::Keepalive { boot, sent }));
-            }
-        }
-        for (node, wire) in messages {
-            self.send(Actor::Edge(number), Actor::Node(node), wire);
-        }
-    }
-
-    /// Asks who a customer's key is, if that is not known or under way.
-    pub(super) fn resolve_customer(&mut self, number: usize, customer: usize, need: u64) {
-        let now = self.now;
-        let edge = &mut self.edges[number];
-        let Some(lessee) = &mut edge.lessee else {
-            return;
-        };
-        if edge.resolving.contains_key(&customer) {
-            return;
-        }
-        let lease_no = lessee.draw();
-        edge.resolving.insert(
-            customer,
-            Resolving {
-                lease_no,
-                need,
-                due_at: now + REPEAT_MS,
-                tries: 0,
-                is_refresh: false,
-            },
-        );
-        self.send_resolve(number, customer);
-    }
-
-    fn send_resolve(&mut self, number: usize, customer: usize) {
-        let now = self.now;
-        let nodes = self.nodes.len();
-        let edge = &mut self.edges[number];
-        let Some(lessee) = &edge.lessee else { return };
-        let Some(resolving) = edge.resolving.get_mut(&customer) else {
-            return;
-        };
-        let slot = tollgate_core::base::ids::Slot::of(&catalog::customer(customer));
-        let owner = lessee.route(slot).and_then(|route| route.owner);
-        let owner = owner.and_then(|(id, _)| usize::try_from(id.0 - 1).ok());
-        // First the issuer, then whoever answers.
-        let linked = |node: &usize| edge.links[*node].boot.is_some();
-        let tried = (0..nodes)
-            .map(|at| (resolving.tries + at) % nodes)
-            .find(linked);
-        let node = match owner
-            .filter(|owner| linked(owner) && resolving.tries % 2 == 0)
-            .or(tried)
-        {
-            Some(node) => node,
-            None => return,
-        };
-        resolving.tries += 1;
-        resolving.due_at = now + REPEAT_MS;
-        let (lease_no, need) = (resolving.lease_no, resolving.need);
-        let wire = Wire::Resolve {
-            boot: lessee.boot(),
-            customer,
-            lease_no,
-            need,
-        };
-        self.send(Actor::Edge(number), Actor::Node(node), wire);
-    }
-
-    fn repeat_resolves(&mut self, number: usize) {
-        let now = self.now;
-        let resolving = self.edges[number].resolving.iter();
-        let due: Vec<usize> = resolving
-            .filter(|(_, resolving)| now >= resolving.due_at)
-            .map(|(customer, _)| *customer)
+        process.set_time(edge.mono.nanos(self.now), edge.mono.read(read_at));
+        let task = &mut edge.tasks[index];
+        let is_watched = task
+            .check
+            .is_some_and(|it| it.may_pass_without_units(&self.scenario));
+        let cells = process.quotas().take_while(|_| is_watched);
+        let before: Vec<_> = cells
+            .map(|(account, cell)| (account.clone(), cell.used))
             .collect();
-        for customer in due {
-            self.send_resolve(number, customer);
+        task.woken.0.store(0, Ordering::Relaxed);
+        match process.poll(&mut task.work, &task.woken.clone().into()) {
+            Err(deadline) => task.deadline = deadline,
+            Ok(decided) => {
+                // The grants that it has not used are returned in the driver's next actions.
+                task.deadline = Mono(u64::MAX);
+                while let Some(action) = self.edges[number]
+                    .at(self.now)
+                    .and_then(|it| it.poll_action())
+                {
+                    self.carry_out(number, action);
+                }
+                let tasks = &mut self.edges[number].tasks;
+                if let Some(task) = (index < tasks.len()).then(|| tasks.remove(index))
+                    && let Some((check, decided)) = task.check.zip(decided)
+                {
+                    self.judge(number, &check, decided, (&before, &task.grants), read_at);
+                }
+            }
         }
     }
 
-    /// A message reaches an edge.
-    pub(super) fn edge_receives(&mut self, number: usize, from: Actor, wire: Wire) {
-        let Actor::Node(node) = from else { return };
-        if matches!(wire, Wire::Welcome { .. } | Wire::Alive { .. }) {
-            self.edges[number].links[node].heard_at = self.now;
-        }
-        match wire {
-            Wire::Opened(reply) => self.opened(number, &reply),
-            Wire::Welcome {
-                boot,
-                routes,
-                revision,
-            } => {
-                let edge = &mut self.edges[number];
-                let mono = edge.mono(self.now);
-                edge.links[node].boot = Some(boot);
-                if let Some(lessee) = &mut edge.lessee {
-                    lessee.handle_routes(mono, &routes.slots);
-                }
-                if let Some(shares) = &mut edge.shares {
-                    shares.handle_routes(mono, &routes);
-                }
-                if let Some(reporter) = &mut edge.reporter {
-                    reporter.handle_reconnected();
-                }
-                // At once: until the answer it does not know what time it is.
-                self.keep_links(number);
-                self.hear_revision(number, node, revision);
-            }
-            Wire::Alive {
-                sent,
-                received,
-                confirmed_age_ms,
-                time,
-                revision,
-            } => {
-                let edge = &mut self.edges[number];
-                let answered = edge.mono(self.now);
-                edge.ledger_clock.hear(Received(answered), time);
-                let marks = Marks {
-                    sent,
-                    received,
-                    answered,
-                };
-                self.hear_revision(number, node, revision);
-                self.take_proof(number, node, marks, (confirmed_age_ms, revision));
-            }
-            Wire::Push { revision } => self.hear_revision(number, node, revision),
-            Wire::Changed { revision } => self.catalog_changed(number, revision),
-            Wire::Reported(answer) => self.report_answered(number, &answer),
-            Wire::Closed(answer) => self.session_closed(number, &answer),
-            Wire::Resolved(answer) => self.resolved(number, node, answer),
-            wire => self.lessee_receives(number, node, wire),
-        }
-        self.follow_changes(number);
-        self.move_on(number);
+    /// Closes an edge that is leaving, once its requests have ended.
+    fn begin_to_close(&mut self, number: usize) -> bool {
+        let edge = &mut self.edges[number];
+        let is_drained = edge.leaving == Leaving::Draining
+            && edge.tasks.is_empty()
+            && !edge.requests.values().any(Request::has_permit);
+        let Some(process) = edge.process.as_ref().filter(|_| is_drained) else {
+            return false;
+        };
+        let handle = process.with(Clone::clone);
+        let close = async move {
+            handle.close(Duration::from_millis(CLOSE_MS)).await;
+            None
+        };
+        edge.leaving = Leaving::Closing;
+        edge.spawn(Box::pin(close), None);
+        true
     }
 
-    fn lessee_receives(&mut self, number: usize, node: usize, wire: Wire) {
-        let id = self.nodes[node].id();
-        let edge = &mut self.edges[number];
-        let mono = edge.mono(self.now);
-        let (Some(lessee), Some(boot)) = (&mut edge.lessee, edge.links[node].boot) else {
-            return;
-        };
-        match wire {
-            Wire::Standing { from, standing } => {
-                if let Some(shares) = &mut edge.shares {
-                    shares.handle_standing(mono, (id, from), &standing);
+    fn carry_out(&mut self, number: usize, action: Action) {
+        let (edge, me) = (&mut self.edges[number], Actor::Edge(number));
+        match action {
+            Action::Link(LinkOutput::Send(node, message)) => {
+                let node = node_number(node);
+                if let Some(id) = edge.links[node].connection {
+                    self.see_sent(number, node, &message);
+                    self.send(me, Actor::Node(node), Wire::ToNode(id, message));
                 }
             }
-            Wire::Shares { from, shares: told } => {
-                let is_late =
-                    |part: &SlotShares| matches!(part.outcome, SharesOutcome::WrongEpoch(_));
-                let is_late = told.slots.iter().any(is_late);
-                if let Some(shares) = &mut edge.shares {
-                    shares.sharer.handle_shares(mono, (id, from), &told);
+            Action::Link(LinkOutput::Accept(node)) => edge.links[node_number(node)].is_up = true,
+            Action::Link(LinkOutput::Disconnect(node, reason)) => {
+                (self.truth).fail("session", None, format!("{me} drops node {node}: {reason}"));
+            }
+            // The members never change.
+            Action::Link(LinkOutput::Dial(_)) => {}
+            Action::Write { has_report } => {
+                let (start, delay) = (edge.start, self.random.disk.between(SYNC_MS.0, SYNC_MS.1));
+                if has_report && std::mem::take(&mut edge.crashes_at_next_write) && self.busy {
+                    let before_sync = self.random.disk.below(delay);
+                    self.at(before_sync, Event::Undo(Undo::CrashEdge(number)));
+                    self.reach(Situation::JournalCutShort);
                 }
-                if is_late {
-                    self.reach(Situation::RejoinAfterLateRoute);
+                self.at(
+                    delay,
+                    Event::JournalSynced {
+                        edge: number,
+                        start,
+                    },
+                );
+            }
+            Action::Granted(ask) => {
+                if let Some(task) = edge.tasks.iter_mut().max_by_key(|task| task.woken_as()) {
+                    task.grants.push(ask);
                 }
             }
-            Wire::Answer(answer) => lessee.handle_answer(mono, (id, boot), &answer),
-            Wire::Recall(recall) => edge.handle_recall(self.now, (id, boot), &recall),
-            Wire::Routes(routes) => {
-                lessee.handle_routes(mono, &routes.slots);
-                if let Some(shares) = &mut edge.shares {
-                    shares.handle_routes(mono, &routes);
-                }
+            Action::Unused(ask) => {
+                (edge.tasks.iter_mut()).for_each(|task| task.grants.retain(|it| *it != ask));
             }
-            _ => {}
-        }
-    }
-
-    /// A node said whom a key is of. What it granted along is taken in also where nobody waits for the answer any more.
-    fn resolved(&mut self, number: usize, node: usize, answer: Resolved) {
-        let Resolved {
-            customer,
-            lease_no,
-            who,
-            terms,
-            is_revoked,
-            revision,
-            lease,
-        } = answer;
-        self.hear_revision(number, node, revision);
-        let edge = &mut self.edges[number];
-        // A node that has not heard of a change yet cannot say whom the key is of after it.
-        let is_current = revision >= edge.freshness.known();
-        let asked = edge.resolving.get_mut(&customer);
-        let asked = asked.filter(|asked| asked.lease_no == lease_no);
-        let is_asked = is_current && asked.is_some();
-        if let Some(asked) = asked.filter(|_| !is_current) {
-            asked.due_at = asked.due_at.min(self.now + ELSEWHERE_MS);
-        }
-        if is_asked && is_revoked {
-            edge.resolving.remove(&customer);
-            edge.known.remove(&customer);
-            edge.denied.insert(customer);
-            return;
-        }
-        let (Some(boot), Some(mut who), true) = (edge.links[node].boot, who, edge.lessee.is_some())
-        else {
-            return;
-        };
-        let time = edge.ledger_time(self.now);
-        if is_asked && time >= who.ends_at() {
-            // The node's word is from before a window began.
-            who = Arc::new(who.at(time));
-        }
-        if is_asked {
-            let limits = who.limits.iter().map(|limit| (&limit.name, &limit.meter));
-            (edge.tariffs).insert(customer, Rc::new(Tariff::new(limits, terms)));
-        }
-        let purse = self.gather(number, customer, who);
-        let id = self.nodes[node].id();
-        let edge = &mut self.edges[number];
-        let mono = edge.mono(self.now);
-        let Some(lessee) = &mut edge.lessee else {
-            return;
-        };
-        for open in &purse.open {
-            let is_new = lessee.cell(&open.account).is_none();
-            if is_asked || grants(lease.as_ref().map(|part| &part.outcome), &open.account) {
-                lessee.open(mono, &open.account, open.cell.clone(), Some(lease_no));
-            }
-            if is_new && tollgate_core::planted::journal_resume_with_the_old_lease_book() {
-                resume_old_book(&edge.old_book, &open.account, lessee);
-            }
-        }
-        if let Some(part) = lease {
-            lessee.handle_slot_answer(mono, (id, boot), revision, &part);
-        }
-        if is_asked {
-            edge.resolving.remove(&customer);
-            self.install(number, customer, purse);
-        }
-    }
-
-    fn opened(&mut self, number: usize, reply: &OpenSessionReply) {
-        let now = self.now;
-        let edge = &mut self.edges[number];
-        let Some((open, _, _)) = edge.opening.clone() else {
-            return;
-        };
-        let mono = edge.mono(now);
-        match *reply {
-            OpenSessionReply::Opened {
-                session,
-                boot,
-                last_seq,
-            } => {
-                if open.session.is_some_and(|asked| asked != session) {
-                    // To a late copy of an earlier opening: a real edge knows that by the stream it comes on.
-                    return;
-                }
-                edge.opening = None;
-                self.story.tell(now, || {
-                    format!("* e{number} is boot {boot} of session {session}")
-                });
-                if let (Some(lessee), Some(reporter)) = (&mut edge.lessee, &mut edge.reporter) {
-                    lessee.handle_new_boot(mono, boot);
-                    reporter.handle_new_boot(boot);
-                    if let Some(shares) = &mut edge.shares {
-                        shares.sharer.handle_new_boot(mono, boot);
+            Action::Published => self.see_status(number),
+            Action::Stopped(left) => {
+                self.story
+                    .tell(self.now, || format!("* {me} stops: {left:?}"));
+                self.inspect(number);
+                match left.is_nothing() {
+                    true => {
+                        self.reach(Situation::EdgeLeft);
+                        self.end_process(number);
                     }
-                    for link in &mut edge.links {
-                        *link = Link::default();
-                    }
-                    return;
+                    false => self.crash_edge(number),
                 }
-                edge.session = Some(session);
-                edge.lessee = Some(Lessee::new(boot));
-                edge.shares = (self.scenario.shares.is_on()).then(|| Shares::new(boot));
-                self.begin_metering(number, session, boot, last_seq);
-                self.keep_links(number);
-            }
-            OpenSessionReply::Expired if edge.leaving => self.left(number),
-            OpenSessionReply::Expired if open.session.is_some() => {
-                self.edges[number].journal.reset();
-                self.open_session(number, None, open.nonce, 0);
-            }
-            // A late answer to an earlier try of this process.
-            OpenSessionReply::Expired | OpenSessionReply::Unknown if open.session.is_none() => {}
-            // The twin was faster.
-            OpenSessionReply::StaleNonce { last } if last < open.nonce => {}
-            OpenSessionReply::StaleNonce { last } => {
-                let edge = &mut self.edges[number];
-                edge.journal.nonce = edge.journal.nonce.max(last);
-                let nonce = edge.journal.next_start(self.random.disk.next());
-                self.open_session(number, open.session, nonce, 0);
-            }
-            ref other => {
-                let text = format!("e{number} opened with {open:?} and got {other:?}");
-                self.truth.fail("session", None, text);
+                self.start_edge_later(number, 500);
             }
         }
-    }
-}
-
-/// Whether the lease part of an answer speaks of an account.
-fn grants(part: Option<&SlotOutcome>, account: &AccountId) -> bool {
-    match part {
-        Some(SlotOutcome::Lines { lines, .. }) => lines.iter().any(|line| line.account == *account),
-        _ => false,
-    }
-}
-
-/// Planted fault: the cells of the former boot, as they were when the journal was synced last.
-fn resume_old_book(book: &[(AccountId, u64)], account: &AccountId, lessee: &Lessee<SimCell>) {
-    let old = book.iter().find(|(known, _)| known == account);
-    if let (Some((_, units)), Some(cell)) = (old, lessee.cell(account))
-        && cell.free() == 0
-    {
-        cell.conjure(*units);
     }
 }

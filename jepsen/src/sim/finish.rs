@@ -4,19 +4,20 @@
 //! the observer.
 
 use super::calendar::Counter;
-use super::check::{Outcome, Purpose};
+use super::check::{Check, Outcome, Purpose};
 use super::meters;
 use super::naive::goes_at;
 use super::node::{Node, TIME_MS};
-use super::shares::Wants;
 use super::sleep::LONG_MS;
+use super::terms::USERS;
 use super::world::{Event, World};
 use tollgate_core::base::ids::Incarnation;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::model::account::AccountId;
+use tollgate_core::model::catalog::Overage;
 use tollgate_core::model::terms::UNCAPPED;
 use tollgate_core::quota::issuer::Issuer;
-use tollgate_core::quota::lessee::LesseeCell as _;
+use tollgate_edge::SessionState;
 
 /// How long the cluster has to settle everything once all is healed.
 const SETTLE_MS: u64 = 30_000;
@@ -131,6 +132,14 @@ impl World {
                 self.at(1, Event::StartEdge { edge });
             }
         }
+        for customer in 0..self.scenario.customers.len() {
+            // Everybody gets a seat, so that any user can test the limits.
+            if let Some(seats) = &mut self.scenario.terms[customer].seats {
+                seats.count = u32::try_from(USERS).unwrap_or(u32::MAX);
+                self.truth.seats_max[customer] = USERS;
+                self.change_limits(customer);
+            }
+        }
         let since = self.now;
         self.at(500, Event::Finish(Finish::Settle { since }));
     }
@@ -169,40 +178,56 @@ impl World {
                 ));
             }
         }
-        let edges = self.edges.iter().filter(|edge| edge.up);
-        edges.filter_map(|edge| self.edge_unsettled(edge)).next()
+        (0..self.edges.len())
+            .find_map(|number| Some(format!("e{number} {}", self.edge_unsettled(number)?)))
     }
 
-    fn edge_unsettled(&self, edge: &super::edge::Edge) -> Option<String> {
-        let number = edge.number;
-        let (Some(_), Some(reporter)) = (&edge.lessee, &edge.reporter) else {
-            return Some(format!("e{number} has no session"));
+    fn edge_unsettled(&self, number: usize) -> Option<&'static str> {
+        let edge = &self.edges[number];
+        let process = edge.process.as_ref()?;
+        let status = process.with(tollgate_edge::Edge::status);
+        let mut links = edge
+            .links
+            .iter()
+            .map(|link| link.connection.filter(|_| link.is_up));
+        let is_open = |id| {
+            self.connections
+                .get(&id)
+                .is_some_and(|it| it.is_open_at_node())
         };
-        if edge.leaving {
-            return Some(format!("e{number} could not close its session"));
-        }
-        if !reporter.is_settled() || !edge.usage.is_empty() {
-            return Some(format!(
-                "e{number} has {} reports unacknowledged",
-                reporter.unacknowledged()
-            ));
-        }
-        if !edge.waiting.is_empty() {
-            return Some(format!("a check waits at e{number}"));
-        }
-        if !edge.reservations.is_empty() {
-            return Some(format!("requests at e{number} hold units"));
-        }
-        if !edge.is_fresh(self.now, self.scenario.max_stale_ms) {
-            return Some(format!("e{number} has no proof that it is up to date"));
-        }
-        let revision = self.nodes[0].ledger.catalog().revision();
-        if edge.links.iter().any(|link| link.boot.is_none()) || edge.freshness.acted() < revision {
-            return Some(format!(
-                "e{number} is not connected or knows an old catalog"
-            ));
-        }
-        None
+        let problems = [
+            (
+                !matches!(status.session, SessionState::Open { .. }),
+                "has no session",
+            ),
+            (!edge.serves(), "could not close its session"),
+            // It collects usage four times a second.
+            (
+                !process.is_settled() || self.now < edge.seen.used_at + 600,
+                "has unreported usage",
+            ),
+            (edge.checks().next().is_some(), "lets a check wait"),
+            (
+                edge.requests.values().any(|it| !it.has_permit()),
+                "has open reservations",
+            ),
+            (!status.ready, "has no proof that it is up to date"),
+            (!links.all(|id| id.is_some_and(is_open)), "is not connected"),
+            (
+                status.revision < self.nodes[0].ledger.catalog().revision(),
+                "knows an old catalog",
+            ),
+        ];
+        problems
+            .into_iter()
+            .find_map(|(is_so, problem)| is_so.then_some(problem))
+    }
+
+    /// The edges whose applications take requests.
+    pub(super) fn serving(&self) -> Vec<usize> {
+        (0..self.edges.len())
+            .filter(|it| self.edges[*it].serves())
+            .collect()
     }
 
     /// Reports are settled: the books must agree; then edges ask for what is left.
@@ -210,23 +235,27 @@ impl World {
         self.story
             .tell(self.now, || "* everything is settled".to_owned());
         for edge in 0..self.edges.len() {
-            if self.edges[edge].up {
+            (0..2).for_each(|_| self.truth.note_pass(edge, self.now));
+            if self.edges[edge].process.is_some() {
                 self.truth.check_billing(edge);
             }
         }
         if let Some(text) = self.truth.naive.meters.mistake(&self.nodes[0].ledger) {
             self.truth.fail(meters::CHECK, None, text);
         }
-        if let Some(text) = self.truth.naive.bookings.mistake(&self.nodes[0].ledger) {
-            self.truth.fail(super::bookings::CHECK, None, text);
-        }
+        self.truth.check_bookings(&self.nodes[0].ledger);
         let customers = self.scenario.customers.iter().enumerate().rev();
         let customers = customers.filter(|(customer, _)| !self.scenario.is_revoked(*customer));
         let limits = customers.flat_map(|(customer, limits)| {
             let limits = 0..limits.len();
             limits.rev().map(move |limit| (customer, limit))
         });
-        let rest = limits.collect();
+        // A shadow limit refuses nothing, and a throttle lets only a little through at once.
+        let refuses = |limit: &(usize, usize)| {
+            !self.scenario.is_shadow(*limit)
+                && self.scenario.customers[limit.0][limit.1].overage != Overage::Throttle
+        };
+        let rest = limits.filter(refuses).collect();
         self.next_limit(rest);
     }
 
@@ -245,9 +274,7 @@ impl World {
             Round::All => usable.max(1),
             Round::One | Round::More | Round::Raised => 1,
         };
-        let serving: Vec<usize> = (0..self.edges.len())
-            .filter(|e| self.edges[*e].serves())
-            .collect();
+        let serving = self.serving();
         if serving.is_empty() {
             return self.use_shares(0);
         }
@@ -283,22 +310,14 @@ impl World {
     fn usable(&self, number: usize) -> u64 {
         let account = self.truth.account(number);
         let room = self.truth.naive.room(&account);
-        room + self.pools(&account) + self.truth.held_by_edges(number).get()
+        room + self.pools(&account) + self.truth.in_cells(number)
     }
 
     /// Edges with units of an account in their cells: (edge, units).
     fn holders(&self, number: usize) -> Vec<(usize, u64)> {
-        let account = self.truth.account(number);
-        let mut holders = Vec::new();
-        for edge in self.edges.iter().filter(|edge| edge.up) {
-            let lessee = edge.lessee.as_ref();
-            let cell = lessee.and_then(|lessee| lessee.cell(&account));
-            let units = cell.map_or(0, |cell| cell.free());
-            if units > 0 {
-                holders.push((edge.number, units));
-            }
-        }
-        holders
+        let free =
+            (self.edges.iter()).map(|edge| edge.seen.cell(number).map_or(0, |cell| cell.free));
+        free.enumerate().filter(|(_, units)| *units > 0).collect()
     }
 
     /// Units in the pools of all issuers.
@@ -416,8 +435,10 @@ impl World {
             {
                 asker.check = Some(check);
             }
-            let none = Wants::default();
-            self.check(edge, customer, Some(limit), cost, Purpose::Probe, none);
+            self.check(
+                edge,
+                Check::new(customer, Some(limit), cost, Purpose::Probe),
+            );
         }
         self.at(50, Event::Finish(Finish::Look));
     }
@@ -438,12 +459,12 @@ impl World {
             Round::All => self.begin_round(rest, limit, Round::More),
             Round::More => {
                 let (customer, at) = limit;
-                let limits = &mut self.scenario.customers[customer];
                 // What a lowered limit froze has to be made good first.
                 let row = self.truth.naive.row(&self.truth.account(number));
                 let committed = row.settled - row.excess + row.out;
                 let needed = self.truth.number_for(number, committed + RAISE);
-                limits[at].quota = needed.max(limits[at].quota + RAISE);
+                let quota = needed.max(self.scenario.customers[customer][at].quota + RAISE);
+                self.scenario.set_quota(limit, quota);
                 self.change_limits(customer);
                 self.begin_round(rest, limit, Round::Raised);
             }
@@ -454,7 +475,8 @@ impl World {
     /// The last checks of a run.
     pub(super) fn end(&mut self) {
         if self.scenario.is_calm() {
-            self.at(QUIET_MS, Event::Finish(Finish::Exact));
+            let delay = QUIET_MS + self.scenario.report_spacing_ms;
+            self.at(delay, Event::Finish(Finish::Exact));
         } else {
             self.end_exactly();
         }
@@ -501,12 +523,9 @@ impl World {
                 old.map(|account| (account.clone(), format!("a book at n{}", node.number))),
             );
         }
-        for edge in self.edges.iter().filter(|edge| edge.up) {
-            let cells = edge.lessee.iter().flat_map(|lessee| lessee.cells());
-            let old = cells.filter(|(account, _)| truth.is_stale(account, woke, ends));
-            left.extend(
-                old.map(|(account, _)| (account.clone(), format!("a cell at e{}", edge.number))),
-            );
+        for (number, edge) in self.edges.iter().enumerate() {
+            let old = (edge.seen.accounts()).filter(|account| truth.is_stale(account, woke, ends));
+            left.extend(old.map(|account| (account.clone(), format!("a cell at e{number}"))));
         }
         if let Some((account, what)) = left.first() {
             let text = format!(

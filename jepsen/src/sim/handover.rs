@@ -147,7 +147,7 @@ impl World {
         for edge in 0..self.edges.len() {
             // It closes its connections.
             if self.network.reaches(Actor::Node(number), Actor::Edge(edge)) {
-                self.edges[edge].lose_link(number);
+                self.close_all(Actor::Edge(edge), Some(Actor::Node(number)));
             }
         }
         self.crash_node(number);

@@ -57,10 +57,13 @@ impl World {
                 self.nodes[number].leap(ms);
             }
             Actor::Edge(number) => {
-                if self.edges[number].holds_units() {
+                if self.edges[number].seen.holds_units() {
                     self.reach(Situation::EdgesClockLeaps);
                 }
                 self.edges[number].leap(ms);
+                if self.runs(actor) {
+                    self.run_edge(number);
+                }
             }
         }
     }

@@ -3,9 +3,9 @@
 //! It compares three counts: what clients said that their admitted requests cost, what the reports
 //! in the log contain, and the ledger's usage records.
 
-use super::catalog;
+use super::catalog::{self, METERS};
 use super::edge::Edge;
-use super::licensing::{Costs, METERS};
+use super::load::Costs;
 use std::collections::BTreeMap;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::protocol::command::UsageLine;

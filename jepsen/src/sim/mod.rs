@@ -1,4 +1,5 @@
-//! A deterministic simulator that runs whole clusters of the pure core in virtual time.
+//! A deterministic simulator that runs whole clusters in virtual time: real edges, and the core's
+//! state machines inside a model of a node.
 //!
 //! Nodes, edges, the network, disks and a model of Raft run on one thread. After every event, an
 //! observer that shares no code with the core checks the protocol's promises. The same seed always
@@ -10,25 +11,20 @@ mod books;
 mod calendar;
 pub mod campaign;
 mod catalog;
-mod cell;
 mod changes;
 mod check;
 mod clock;
+mod cluster;
 mod confirm;
+mod connections;
 mod edge;
 pub mod figures;
 mod finish;
-#[allow(
-    dead_code,
-    reason = "no node of the simulator says that it cannot answer"
-)]
-#[path = "../../../crates/edge/src/driver/freshness.rs"]
-mod freshness;
 mod handover;
-mod journal;
+mod inspect;
 mod leap;
 mod licensing;
-mod metering;
+mod load;
 mod meters;
 mod naive;
 mod nemesis;
@@ -38,21 +34,24 @@ mod parts;
 mod pause;
 mod raft;
 mod refunds;
-mod reservations;
+mod requests;
 mod rng;
 mod scenario;
 mod script;
+mod service;
 mod shares;
 pub mod shrink;
 pub mod situations;
 mod sleep;
 mod story;
 mod switches;
+mod terms;
 mod truth;
 mod wall;
-mod windows;
 mod wire;
 mod world;
+
+pub use cluster::Cluster;
 
 use scenario::Scenario;
 use script::Script;

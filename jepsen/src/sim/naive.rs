@@ -178,7 +178,7 @@ impl Naive {
                     }
                     Some(Reply::Noted)
                 }
-                // No plan of the simulator has seats.
+                // The observer checks what edges make of seats, and how many the replicas have.
                 Command::Seats(_) => None,
                 // No node of the simulator has a pepper.
                 Command::NamePepper(_)
@@ -227,6 +227,15 @@ impl Naive {
         (row.out, row.former) = (held, (epoch, 0, 0));
         self.touched.push(account.clone());
         self.book(account, 0);
+    }
+
+    /// Only notes which changes of the catalog an entry has.
+    pub(super) fn note_changes(&mut self, entry: &Entry) {
+        for command in &entry.commands {
+            if let Command::Admin(admin) = command {
+                self.changes.extend(admin.idempotency_key.clone());
+            }
+        }
     }
 
     /// Takes in a change of the catalog, once.
@@ -364,6 +373,12 @@ impl Naive {
     /// Whether what is out of an account may have lapsed.
     pub(super) fn has_lapsed(&self, counter: &Counter) -> bool {
         self.time.0 >= counter.span.1.saturating_add(GRACE_MS)
+    }
+
+    /// The session that a boot is the latest of.
+    pub(super) fn session_of(&self, boot: Boot) -> Option<SessionId> {
+        let mut sessions = self.sessions.iter();
+        sessions.find_map(|(id, session)| (session.boot == boot).then_some(*id))
     }
 
     pub(super) fn has_change(&self, key: &Name) -> bool {
@@ -657,12 +672,15 @@ impl Naive {
             let of = (identity.clone(), account.clone());
             *self.by_identity.entry(of).or_default() += leased + unleased;
             let counter = self.calendar.counter_of(account);
+            // What a shadow limit lets through without units is no usage of its quota.
+            let is_shadow = counter.is_some_and(|it| self.books.shadows.contains(&it.limit));
+            let counted = leased + if is_shadow { 0 } else { *unleased };
             let row = self.rows.entry(account.clone());
             let row = row.or_insert_with(|| NaiveRow::new(counter, self.time.0));
             if row.closed {
                 row.late += leased + unleased;
                 self.late.insert(account.clone());
-                self.book(account, leased + unleased);
+                self.book(account, counted);
                 continue;
             }
             let covered = row.out.min(*leased);
@@ -675,7 +693,7 @@ impl Naive {
                 self.broken
                     .get_or_insert(("I1 excess = 0", account.clone(), text));
             }
-            self.book(account, leased + unleased);
+            self.book(account, counted);
         }
         ReportReply::Settled {
             last_seq: report.seq,

@@ -2,6 +2,7 @@
 //! schedules their repair.
 
 use super::catalog;
+use super::edge::Leaving;
 use super::network::Actor;
 use super::scenario::Fault;
 use super::situations::Situation;
@@ -98,13 +99,13 @@ impl World {
             }
             Fault::Reconnect => {
                 if self.random.faults.chance(500) {
-                    self.edges[edge].lose_link(node);
+                    self.close_all(Actor::Edge(edge), Some(Actor::Node(node)));
                 }
-                self.drop_contact(node, edge);
+                self.close_all(Actor::Node(node), Some(Actor::Edge(edge)));
             }
             Fault::LeaveEdge => {
                 if self.edges[edge].serves() {
-                    self.edges[edge].leaving = true;
+                    self.edges[edge].leaving = Leaving::Draining;
                     self.story.tell(self.now, || format!("* e{edge} leaves"));
                 }
             }
@@ -174,7 +175,7 @@ impl World {
     /// A lease leaves an edge. The first that hands units in after [`Fault::LoseSurrender`] still arrives; the answer
     /// does not, and meanwhile the slot is given away, of which the issuer hears late.
     pub(super) fn surrenders(&mut self, edge: usize, node: usize, lease: &Lease) {
-        let told = &mut self.edges[edge].surrendered;
+        let told = &mut self.edges[edge].seen.surrendered;
         let mut surrendering = None;
         for part in &lease.slots {
             for line in &part.lines {
@@ -229,15 +230,16 @@ impl World {
 
     fn change_limit(&mut self) {
         let customer = self.random.faults.index(self.scenario.customers.len());
-        let limits = &mut self.scenario.customers[customer];
+        let limits = &self.scenario.customers[customer];
         let at = self.random.faults.index(limits.len());
         let old = limits[at].quota;
-        limits[at].quota = match self.random.faults.below(4) {
+        let quota = match self.random.faults.below(4) {
             0 => old / 2,
             1 => old + 1,
             2 => old.saturating_mul(2),
             _ => old.saturating_sub(old / 10),
         };
+        self.scenario.set_quota((customer, at), quota);
         if self.scenario.shares.is_on() {
             let rng = &mut self.random.shares;
             self.scenario.shares.change(rng, customer);
@@ -247,13 +249,16 @@ impl World {
 
     /// Another process opens the edge's session under a later start number.
     fn fence_edge(&mut self, edge: usize) {
-        let target = &self.edges[edge];
-        if !target.serves() || !target.keeps_journal || target.session.is_none() {
+        let target = &mut self.edges[edge];
+        let (Some((session, _)), true) =
+            (target.seen.session, target.serves() && target.keeps_journal)
+        else {
             return;
-        }
+        };
+        target.seen.has_twin = true;
         let open = OpenSession {
-            session: target.session,
-            nonce: target.journal.nonce.next(),
+            session: Some(session),
+            nonce: target.seen.nonce.next(),
             identity: catalog::name(&super::edge::Edge::identity(edge)),
             incarnation: Incarnation(1),
         };

@@ -132,7 +132,7 @@ impl Network {
         [Some(first), second]
     }
 
-    fn delay(&self, rng: &mut Rng) -> u64 {
+    pub(super) fn delay(&self, rng: &mut Rng) -> u64 {
         let slow = rng.chance(self.profile.slow);
         let (low, high) = if slow {
             self.profile.slow_ms

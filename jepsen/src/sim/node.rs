@@ -1,57 +1,40 @@
-//! The driver of a simulated node: its replica, issuer, contacts with edges and duties as leader.
+//! The driver of a simulated node: its replica, its issuer and its duties as leader.
+//! [`super::service`] has its side of the connections of edges.
 //!
 //! A crash keeps only what a real node has on disk: the start number, a checkpoint of the ledger,
 //! and the log, which is in [`super::raft`]. The issuer always restarts empty, under a new boot.
 
-use super::catalog;
 use super::clock::MonoClock;
 use super::confirm::Confirmation;
 use super::handover::{GivenUp, Handover};
 use super::network::Actor;
 use super::raft::{Leadership, Proposal};
+use super::service::Told;
 use super::situations::Situation;
-use super::wire::{Asker, Resolved, Routes, Wire};
+use super::wire::{Asker, Wire};
 use super::world::{Event, World};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use tollgate_core::base::ids::{
-    Boot, Incarnation, LeaseNo, NodeId, Nonce, Revision, SessionId, Units,
-};
-use tollgate_core::base::tagged::Tagged;
+use std::collections::BTreeMap;
+use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Nonce};
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::catalog::CallerRefusal;
 use tollgate_core::cluster::guarded_clock::GuardedClock;
 use tollgate_core::cluster::placement::{self, Released};
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::records::{Record, RecordKey};
-use tollgate_core::protocol::command::{
-    AssignReply, CloseSession, Command, OpenNode, OpenNodeReply, Reply, ReportReply,
-};
-use tollgate_core::protocol::message::{LeaseAnswer, SessionAnswer};
-use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::quota::issuer::{Issuer, IssuerOutput, ResolveLease};
+use tollgate_core::protocol::command::{AssignReply, Command, OpenNode, OpenNodeReply, Reply};
+use tollgate_core::protocol::message::NodeMessage;
+use tollgate_core::quota::issuer::{Issuer, IssuerOutput};
 use tollgate_core::shares::divider::Divider;
 
 /// Pause between two looks of an issuer at its accounts.
 const TICK_MS: u64 = 100;
 /// A node is silent when the leader did not hear it for this long.
 const SILENT_MS: u64 = 500;
-/// A contact without a keepalive ends after this.
-pub(super) const CONTACT_TTL_MS: u64 = 5000;
 /// Repeat of what the ledger has not answered.
 const REPEAT_MS: u64 = 300;
 /// How often the leader moves ledger time on when nothing else does …
 pub(super) const TIME_MS: u64 = 60_000;
 /// … and while something is past its retention.
 const TIME_BEHIND_MS: u64 = 1000;
-
-/// An edge connected to a node.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Contact {
-    pub(super) edge: usize,
-    pub(super) start: u32,
-    heard_at: u64,
-}
 
 /// What a leader knows of a node.
 struct Heard {
@@ -98,9 +81,8 @@ pub(super) struct Node {
     pub(super) guard: GuardedClock,
     mono: MonoClock,
     pub(super) confirmation: Confirmation,
-    pub(super) contacts: BTreeMap<Boot, Contact>,
-    /// Each edge, and its start, that ever connected to this start.
-    greeted: BTreeSet<(usize, u32)>,
+    /// The newest connection of each edge's boot.
+    pub(super) contacts: BTreeMap<Boot, u64>,
     pub(super) handover: Handover,
     /// As leader: when each node was heard, and what it said.
     heard: BTreeMap<NodeId, Heard>,
@@ -109,7 +91,7 @@ pub(super) struct Node {
     timed_at: u64,
     placed: Option<(Placed, u64)>,
     asked_at: Option<u64>,
-    told: (u64, Revision),
+    pub(super) told: Told,
     ticks: u64,
 }
 
@@ -146,14 +128,13 @@ impl Node {
             mono: MonoClock::default(),
             confirmation: Confirmation::default(),
             contacts: BTreeMap::new(),
-            greeted: BTreeSet::new(),
             handover: Handover::default(),
             heard: BTreeMap::new(),
             led_since: 0,
             timed_at: 0,
             placed: None,
             asked_at: None,
-            told: (0, Revision::default()),
+            told: Told::default(),
             ticks: 0,
         }
     }
@@ -192,8 +173,14 @@ impl Node {
     }
 
     /// The least that ledger time can be: the replica's own stands still while nothing is written.
-    fn ledger_time(&self, mono: Mono) -> LedgerTime {
+    pub(super) fn ledger_time(&self, mono: Mono) -> LedgerTime {
         self.ledger.time().max(self.confirmation.ledger_time(mono))
+    }
+
+    /// The same, if the leader has confirmed lately that the replica is current.
+    pub(super) fn confirmed_time(&self, mono: Mono) -> Option<LedgerTime> {
+        self.confirmation.age_ms(mono, self.ledger.index())?;
+        Some(self.ledger_time(mono))
     }
 }
 
@@ -229,11 +216,10 @@ impl World {
         (node.divider, node.divides_at) = (None, 0);
         node.raft = Leadership::default();
         node.contacts.clear();
-        node.greeted.clear();
         node.handover = Handover::default();
         node.heard.clear();
         node.placed = None;
-        node.told = (0, Revision::default());
+        node.told = Told::default();
         let (start, index) = (node.start, node.ledger.index());
         if start > 1 && index > 0 {
             self.reach(Situation::NodeRestored);
@@ -262,10 +248,11 @@ impl World {
         node.former_boot = node.boot.take().or(node.former_boot);
         node.contacts.clear();
         self.story.tell(self.now, || format!("* n{number} crashes"));
-        // A broken connection shows at once as often as not.
+        self.close_all(Actor::Node(number), None);
+        // Half of the edges notice at once.
         for edge in 0..self.edges.len() {
             if self.random.network.chance(500) {
-                self.edges[edge].lose_link(number);
+                self.close_all(Actor::Edge(edge), Some(Actor::Node(number)));
             }
         }
     }
@@ -289,16 +276,6 @@ impl World {
         if node.ticks.is_multiple_of(5) {
             node.write_checkpoint();
         }
-        let gone: Vec<Boot> = node
-            .contacts
-            .iter()
-            .filter(|(_, contact)| now > contact.heard_at + CONTACT_TTL_MS)
-            .map(|(boot, _)| *boot)
-            .collect();
-        for boot in gone {
-            self.end_contact(number, boot);
-        }
-        let node = &mut self.nodes[number];
         if let Some(issuer) = &mut node.issuer {
             issuer.handle_timeout(mono, &node.ledger);
             self.drain(number);
@@ -427,28 +404,6 @@ impl World {
         }
     }
 
-    fn end_contact(&mut self, number: usize, boot: Boot) {
-        let node = &mut self.nodes[number];
-        node.contacts.remove(&boot);
-        if let Some(issuer) = &mut node.issuer {
-            issuer.handle_disconnected(boot);
-        }
-    }
-
-    /// Connections of an edge to a node end, without either being told.
-    pub(super) fn drop_contact(&mut self, number: usize, edge: usize) {
-        let of_edge = |contact: &Contact| contact.edge == edge;
-        let contacts = &self.nodes[number].contacts;
-        let boots: Vec<Boot> = contacts
-            .iter()
-            .filter(|(_, c)| of_edge(c))
-            .map(|(boot, _)| *boot)
-            .collect();
-        for boot in boots {
-            self.end_contact(number, boot);
-        }
-    }
-
     /// The replica takes the log in up to an index.
     pub(super) fn apply(&mut self, number: usize, start: u32, index: u64) {
         if self.start_of(Actor::Node(number)) != Some(start) {
@@ -546,17 +501,15 @@ impl World {
                     self.drain(number);
                 }
             }
-            (Asker::Edge { edge, start, about }, reply) => {
-                if self.start_of(Actor::Edge(*edge)) != Some(*start) {
-                    return;
-                }
-                let wire = match reply {
-                    Reply::OpenSession(reply) => Wire::Opened(reply),
-                    Reply::Report(reply) => Wire::Reported(answer(*about, reply)),
-                    Reply::CloseSession(reply) => Wire::Closed(answer(*about, reply)),
-                    _ => return,
-                };
-                self.send(Actor::Node(number), Actor::Edge(*edge), wire);
+            (
+                Asker::Edge {
+                    connection,
+                    number,
+                    about,
+                },
+                reply,
+            ) => {
+                self.reply_to_edge((*connection, *number), *about, reply);
             }
             _ => {}
         }
@@ -577,71 +530,19 @@ impl World {
                 IssuerOutput::Propose(position) => {
                     self.propose(number, Asker::Node, Command::Position(position));
                 }
-                IssuerOutput::Answer(answer) => self.answer(number, answer),
+                IssuerOutput::Answer(answer) => {
+                    self.send_to_boot(number, answer.boot, NodeMessage::Lease(answer))
+                }
                 IssuerOutput::Tick => self.propose(number, Asker::Node, Command::Tick),
                 IssuerOutput::Recall { to, recall } => {
-                    if let Some(contact) = self.nodes[number].contacts.get(&to).copied() {
-                        self.send_to_contact(number, contact, Wire::Recall(recall));
-                    }
+                    self.send_to_boot(number, to, NodeMessage::Recall(recall))
                 }
             }
         }
     }
 
-    fn answer(&mut self, number: usize, answer: LeaseAnswer) {
-        if let Some(contact) = self.nodes[number].contacts.get(&answer.boot).copied() {
-            self.send_to_contact(number, contact, Wire::Answer(answer));
-        }
-    }
-
-    pub(super) fn send_to_contact(&mut self, number: usize, contact: Contact, wire: Wire) {
-        if self.start_of(Actor::Edge(contact.edge)) == Some(contact.start) {
-            self.send(Actor::Node(number), Actor::Edge(contact.edge), wire);
-        }
-    }
-
-    pub(super) fn routes(&self, number: usize) -> Routes {
-        let ledger = &self.nodes[number].ledger;
-        Routes {
-            index: ledger.routes_index(),
-            slots: self.slots.iter().map(|slot| ledger.route(*slot)).collect(),
-        }
-    }
-
-    /// Pushes to every contact what changed.
-    fn tell_edges(&mut self, number: usize) {
-        let ledger = &self.nodes[number].ledger;
-        let (routes, revision) = (ledger.routes_index(), ledger.catalog().revision());
-        let told = std::mem::replace(&mut self.nodes[number].told, (routes, revision));
-        let contacts: Vec<Contact> = self.nodes[number].contacts.values().copied().collect();
-        if told.0 != routes {
-            let routes = self.routes(number);
-            for contact in &contacts {
-                self.send_to_contact(number, *contact, Wire::Routes(routes.clone()));
-            }
-        }
-        if told.1 != revision {
-            for contact in contacts {
-                self.send_to_contact(number, contact, Wire::Push { revision });
-            }
-        }
-    }
-
-    /// A message reaches a node.
-    pub(super) fn node_receives(
-        &mut self,
-        number: usize,
-        from: Actor,
-        from_start: u32,
-        wire: Wire,
-    ) {
-        match from {
-            Actor::Node(other) => self.node_receives_from_node(number, other, from_start, wire),
-            Actor::Edge(edge) => self.node_receives_from_edge(number, edge, from_start, wire),
-        }
-    }
-
-    fn node_receives_from_node(&mut self, number: usize, other: usize, start: u32, wire: Wire) {
+    /// Handles a message from another node.
+    pub(super) fn node_receives(&mut self, number: usize, other: usize, wire: Wire) {
         match wire {
             Wire::Lead { term, index } => self.hear_leader(number, other, term, index),
             Wire::Beat {
@@ -658,7 +559,11 @@ impl World {
                 let node = &mut self.nodes[number];
                 node.confirmation.take(node.mono(self.now), proof);
             }
-            Wire::Forward { asker, command } => {
+            Wire::Forward {
+                start,
+                asker,
+                command,
+            } => {
                 self.enqueue(
                     number,
                     Proposal {
@@ -672,171 +577,5 @@ impl World {
             Wire::Reply { asker, reply } => self.reply_arrives(number, &asker, *reply),
             _ => {}
         }
-    }
-
-    fn node_receives_from_edge(&mut self, number: usize, edge: usize, start: u32, wire: Wire) {
-        let (me, to) = (Actor::Node(number), Actor::Edge(edge));
-        let for_edge = |about| Asker::Edge { edge, start, about };
-        let now = self.now;
-        let node = &mut self.nodes[number];
-        let begins = matches!(wire, Wire::Hello { .. } | Wire::Open(_));
-        if !begins && !node.greeted.contains(&(edge, start)) {
-            // It comes over a connection that the node had before a crash.
-            return;
-        }
-        let mono = node.mono(now);
-        let revision = node.ledger.catalog().revision();
-        match wire {
-            Wire::Hello { boot } => self.greet(number, edge, start, boot),
-            Wire::Open(open) => {
-                self.propose(number, for_edge(None), Command::OpenSession(open));
-            }
-            Wire::Keepalive { boot, sent } => {
-                let alive = Wire::Alive {
-                    sent,
-                    received: mono,
-                    confirmed_age_ms: node.confirmation.age_ms(mono, node.ledger.index()),
-                    time: node.ledger_time(mono),
-                    revision,
-                };
-                if let Some(contact) = node.contacts.get_mut(&boot) {
-                    contact.heard_at = now;
-                    self.send(me, to, alive);
-                    self.stand(number, edge, boot, sent);
-                }
-            }
-            Wire::Resolve {
-                boot,
-                customer,
-                lease_no,
-                need,
-            } => {
-                self.resolve(number, (edge, start), (boot, customer, lease_no, need));
-            }
-            Wire::Lease(lease) => {
-                let Some(issuer) = &mut node.issuer else {
-                    return;
-                };
-                let answer = issuer.handle_lease(mono, &node.ledger, &lease);
-                if let Some(answer) = answer {
-                    self.send(me, to, Wire::Answer(answer));
-                }
-                self.drain(number);
-            }
-            Wire::Held(held) => {
-                let Some(issuer) = &mut node.issuer else {
-                    return;
-                };
-                issuer.handle_held(mono, &node.ledger, &held);
-                self.drain(number);
-            }
-            Wire::Demand(demand) => self.divide(number, |divider, now, view| {
-                divider.handle_demand(now, view, &demand);
-            }),
-            Wire::Report(report, date) => {
-                let about = Some((report.session, report.boot));
-                let command = match date {
-                    Some(happened) => Command::DatedReport(report, Tagged(ReportDate { happened })),
-                    None => Command::Report(report),
-                };
-                self.propose(number, for_edge(about), command);
-            }
-            Wire::Close {
-                session,
-                boot,
-                last_seq,
-            } => {
-                let close = CloseSession {
-                    session,
-                    boot,
-                    last_seq,
-                };
-                let about = Some((session, boot));
-                self.propose(number, for_edge(about), Command::CloseSession(close));
-            }
-            Wire::Changes => self.send(me, to, Wire::Changed { revision }),
-            _ => {}
-        }
-    }
-
-    fn greet(&mut self, number: usize, edge: usize, start: u32, boot: Boot) {
-        let Some(own) = self.nodes[number].boot else {
-            return;
-        };
-        if self.start_of(Actor::Edge(edge)) != Some(start) {
-            return;
-        }
-        self.drop_contact(number, edge);
-        let node = &mut self.nodes[number];
-        node.greeted.insert((edge, start));
-        node.contacts.insert(
-            boot,
-            Contact {
-                edge,
-                start,
-                heard_at: self.now,
-            },
-        );
-        if let Some(issuer) = &mut node.issuer {
-            issuer.handle_connected(boot);
-        }
-        let revision = node.ledger.catalog().revision();
-        let welcome = Wire::Welcome {
-            boot: own,
-            routes: self.routes(number),
-            revision,
-        };
-        self.send(Actor::Node(number), Actor::Edge(edge), welcome);
-    }
-
-    fn resolve(&mut self, number: usize, to: (usize, u32), ask: (Boot, usize, LeaseNo, Units)) {
-        let (edge, start) = to;
-        let (boot, customer, lease_no, need) = ask;
-        let mono = self.nodes[number].mono(self.now);
-        let node = &mut self.nodes[number];
-        let index = node.ledger.index();
-        let proved = node.confirmation.age_ms(mono, index).is_some();
-        let key = catalog::key(customer);
-        let catalog = node.ledger.catalog();
-        let found = catalog.caller_of_key(key.as_str(), node.ledger_time(mono));
-        let is_revoked = proved && matches!(found, Err(CallerRefusal::Revoked));
-        let (who, terms) = found.ok().filter(|_| proved).unzip();
-        let limits = who.iter().flat_map(|who| &who.limits);
-        let accounts: Vec<_> = limits.map(|limit| limit.account.clone()).collect();
-        let request = ResolveLease {
-            boot,
-            lease_no,
-            want: need,
-            need,
-            accounts: &accounts,
-        };
-        let lease = node
-            .issuer
-            .as_mut()
-            .and_then(|issuer| issuer.handle_resolve(mono, &node.ledger, &request));
-        let revision = node.ledger.catalog().revision();
-        let wire = Wire::Resolved(Resolved {
-            customer,
-            lease_no,
-            who: who.map(Arc::new),
-            terms: Arc::new(terms.unwrap_or_default()),
-            is_revoked,
-            revision,
-            lease,
-        });
-        // The answer belongs to the connection that asked: a later process of the edge never gets it.
-        if self.start_of(Actor::Edge(edge)) == Some(start) {
-            self.send(Actor::Node(number), Actor::Edge(edge), wire);
-        }
-        self.drain(number);
-    }
-}
-
-fn answer(about: Option<(SessionId, Boot)>, reply: ReportReply) -> SessionAnswer {
-    let (session, boot) = about.unwrap_or_default();
-    SessionAnswer {
-        session,
-        boot,
-        reply,
     }
 }

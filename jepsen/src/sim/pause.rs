@@ -5,9 +5,9 @@
 //! message leaves after the pause. An edge can also stop inside a check ([`super::check`]), after
 //! it has read the clock and before it takes the units.
 
-use super::check::{Begun, Outcome};
+use super::check::Check;
+use super::connections::IDLE_MS;
 use super::network::Actor;
-use super::node::CONTACT_TTL_MS;
 use super::situations::Situation;
 use super::wire::Wire;
 use super::world::{Event, World};
@@ -46,7 +46,7 @@ struct Pause {
     held: Vec<Event>,
     asks: usize,
     unsent: Vec<Unsent>,
-    check: Option<Begun>,
+    check: Option<Check>,
     led: bool,
     /// The slots that it owned.
     owned: Vec<Slot>,
@@ -194,7 +194,7 @@ impl World {
     }
 
     /// An edge stops in a check.
-    pub(super) fn stop_in_check(&mut self, edge: usize, check: Begun) {
+    pub(super) fn stop_in_check(&mut self, edge: usize, check: Check) {
         let edge = Actor::Edge(edge);
         if let Some(lasts_ms) = self.pauses.take_planned(edge, Moment::Checking) {
             self.pause(edge, lasts_ms);
@@ -247,14 +247,19 @@ impl World {
                 self.send(actor, to, wire);
             }
         }
-        if let (Actor::Edge(edge), Some(check)) = (actor, pause.check)
-            && self.go_on_with_check(edge, check) == Some(Outcome::Admitted)
-        {
+        if let (Actor::Edge(edge), Some(check)) = (actor, pause.check) {
             self.reach(Situation::CheckAcrossPause);
+            self.begin_check(edge, check, pause.since);
+            self.run_edge(edge);
         }
         // Timers and buffers are looked at in any order, each in its own.
         let timers_first = self.random.pauses.chance(500);
-        let is_timer = |event: &Event| !matches!(event, Event::TakeIn(_) | Event::Ask { .. });
+        let is_timer = |event: &Event| {
+            !matches!(
+                event,
+                Event::TakeIn(_) | Event::Flow { .. } | Event::Ask { .. }
+            )
+        };
         let (first, then): (Vec<_>, Vec<_>) =
             (pause.held.into_iter()).partition(|event| is_timer(event) == timers_first);
         for event in first.into_iter().chain(then) {
@@ -268,7 +273,7 @@ impl World {
         let leads = matches!(actor, Actor::Node(node) if self.raft.leader == Some(node));
         let is_edge = matches!(actor, Actor::Edge(_));
         let has_lost = pause.owned.iter().any(|slot| !owned.contains(slot));
-        let outlived = is_edge && lasted_ms > CONTACT_TTL_MS;
+        let outlived = is_edge && lasted_ms > IDLE_MS;
         let met = [
             (pause.led && !leads, Situation::LeaderDeposedInPause),
             (has_lost, Situation::IssuerDeposedInPause),

@@ -264,6 +264,7 @@ impl World {
             self.enqueue(node, Proposal { node, start, asker }, command);
         } else {
             let wire = Wire::Forward {
+                start: self.nodes[node].start,
                 asker,
                 command: Box::new(command),
             };
@@ -355,6 +356,7 @@ impl World {
         });
         self.truth.hear_time(self.now, entry.time, self.raft.term);
         self.truth.commit(&entry);
+        self.note_setup(&entry);
         self.note_refunds(&entry);
         self.watch_commit(&entry);
         self.note_revocation(&entry);

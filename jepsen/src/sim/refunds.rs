@@ -4,7 +4,6 @@
 //! An edge that was declared gone while it was alive keeps units that were refunded, so in such a run
 //! the bound is the number of refunded units. Without refunds the bound is 0.
 
-use super::edge::Edge;
 use super::scenario::Scenario;
 use super::situations::Situation;
 use super::world::World;
@@ -12,8 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollgate_core::base::ids::Boot;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::command::{Command, Entry};
-use tollgate_core::protocol::message::Recall;
-use tollgate_core::quota::lessee::LesseeCell as _;
 
 /// What the observer knows about crashes and refunds.
 #[derive(Default)]
@@ -53,29 +50,6 @@ impl Scenario {
     }
 }
 
-impl Edge {
-    /// Passes a recall to the lessee, with the usage that the ledger has not acknowledged.
-    pub(super) fn handle_recall(
-        &mut self,
-        now: u64,
-        from: (tollgate_core::base::ids::NodeId, Boot),
-        recall: &Recall,
-    ) {
-        let (mono, account) = (self.mono(now), &recall.account);
-        let Some(lessee) = &mut self.lessee else {
-            return;
-        };
-        lessee.handle_recall_with(mono, from, recall, |cell| {
-            if tollgate_core::planted::unreported_usage_counted_as_lost() {
-                return 0;
-            }
-            let collected = self.reported.get(account).copied().unwrap_or(0);
-            let since = cell.map_or(0, |cell| cell.used() - collected);
-            since + self.reporter.as_ref().map_or(0, |it| it.unsettled(account))
-        });
-    }
-}
-
 impl World {
     /// Notes what a committed entry means for the bound.
     pub(super) fn note_refunds(&mut self, entry: &Entry) {
@@ -97,7 +71,7 @@ impl World {
             return 0;
         }
         let account = self.truth.account(number);
-        let held = self.pools(&account) + self.truth.held_by_edges(number).get();
+        let held = self.pools(&account) + self.truth.in_cells(number);
         self.truth.naive.row(&account).out.saturating_sub(held)
     }
 }

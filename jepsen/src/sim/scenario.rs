@@ -11,9 +11,11 @@ use super::edge::KEEPALIVE_MS;
 use super::network::Profile;
 use super::rng::Rng;
 use super::shares;
+use super::terms::Terms;
 use super::wall::ClocksSet;
 use tollgate_core::model::catalog::Overage;
 use tollgate_core::model::window::Window;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 
 /// The limits a run draws from.
 const LIMITS: [u64; 6] = [1, 3, 100, 100, 1000, 1_000_000];
@@ -153,8 +155,6 @@ pub(super) struct Scenario {
     pub(super) turn: Option<&'static Turn>,
     /// When everything sleeps, until shortly before windows turn over again.
     pub(super) sleeps_at: Option<u64>,
-    /// Edges ask for the next window's units as soon as they know the one before.
-    pub(super) hasty: bool,
     /// What the customers have of rates and permits, too.
     pub(super) shares: shares::Setup,
     /// Single processes stand still: from one pause to the next.
@@ -175,11 +175,62 @@ pub(super) struct Scenario {
     pub(super) plans: Vec<usize>,
     /// Licenses go to other plans: from one to the next.
     pub(super) switch_gap_ms: Option<(u64, u64)>,
-    /// True if plans have several meters and overage, and licenses get credits.
+    /// True if plans have overage, and licenses get credits.
     pub(super) licensing: bool,
+    /// The cluster version.
+    pub(super) version: u32,
+    pub(super) has_routes: bool,
+    /// The further terms of each customer.
+    pub(super) terms: Vec<Terms>,
+    /// False if a test scripts the run. It then has no customers, load or faults of its own, and no
+    /// observer.
+    pub(super) is_judged: bool,
 }
 
 impl Scenario {
+    /// Three nodes and these edges on a healthy network, with nothing to do.
+    pub(super) fn scripted(edges: usize) -> Self {
+        Self {
+            seed: 1,
+            nodes: 3,
+            edges,
+            customers: Vec::new(),
+            profile: Profile::CLEAN,
+            faults: Vec::new(),
+            fault_gap_ms: (0, 0),
+            journals: Journals::All,
+            check_gap_ms: (0, 0),
+            cost_per_mille: 0,
+            hot_edges: 0,
+            report_spacing_ms: 1000,
+            run_ms: 0,
+            one_asks: false,
+            debt: false,
+            edges_stay_dead: false,
+            clocks: WallClocks {
+                begin: BEGIN,
+                differ_ms: 0,
+            },
+            turn: None,
+            sleeps_at: None,
+            shares: shares::Setup::default(),
+            pause_gap_ms: None,
+            handover_gap_ms: None,
+            max_stale_ms: MAX_STALE_MS,
+            revokes_at: None,
+            reserves: false,
+            clocks_set: None,
+            leap_gap_ms: None,
+            plans: Vec::new(),
+            switch_gap_ms: None,
+            licensing: false,
+            version: CLUSTER_VERSION,
+            has_routes: false,
+            terms: Vec::new(),
+            is_judged: false,
+        }
+    }
+
     /// The scenario of a seed.
     pub(super) fn draw(seed: u64) -> Self {
         let mut rng = Rng::stream(seed, "scenario");
@@ -233,25 +284,10 @@ impl Scenario {
             one_asks: rng.chance(500),
             debt: rng.chance(100),
             edges_stay_dead: rng.chance(200),
-            clocks: WallClocks {
-                begin: BEGIN,
-                differ_ms: 0,
-            },
-            turn: None,
-            sleeps_at: None,
-            hasty: false,
-            shares: shares::Setup::default(),
-            pause_gap_ms: None,
-            handover_gap_ms: None,
-            max_stale_ms: MAX_STALE_MS,
-            revokes_at: None,
             reserves: Rng::stream(seed, "reservations of a run").chance(400),
-            clocks_set: None,
-            leap_gap_ms: None,
-            plans: Vec::new(),
-            switch_gap_ms: None,
-            licensing: false,
             faults,
+            is_judged: true,
+            ..Self::scripted(edges)
         };
         scenario.draw_windows();
         scenario.shares = shares::Setup::draw(seed, scenario.customers.len());
@@ -264,6 +300,7 @@ impl Scenario {
             scenario.draw_switches();
         }
         scenario.draw_licensing();
+        scenario.draw_terms();
         scenario.plans = vec![0; scenario.customers.len()];
         scenario
     }
@@ -286,7 +323,6 @@ impl Scenario {
         self.sleeps_at = rng
             .chance(500)
             .then(|| turns_at + rng.between(500, AFTER_TURN_MS));
-        self.hasty = rng.chance(100);
         self.turn = Some(turn);
     }
 

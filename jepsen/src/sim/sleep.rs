@@ -63,9 +63,5 @@ impl World {
                 *since += ms;
             }
         }
-        for edge in &mut self.edges {
-            // Nodes end its contacts when they wake.
-            (0..self.nodes.len()).for_each(|node| edge.lose_link(node));
-        }
     }
 }

@@ -7,19 +7,20 @@ use super::books::{Balance, Books};
 use super::calendar::{Calendar, Counter};
 use super::catalog;
 use super::clock::{Range, WallClocks, Words};
-use super::metering::{JOURNAL_INTERVAL_MS, SYNC_MS};
+use super::edge::JOURNAL_INTERVAL_MS;
+use super::load::Costs;
 use super::naive::{Expected, Naive, NaiveRow};
 use super::network::Actor;
 use super::scenario::{PLANS, Scenario};
-use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tollgate_core::base::ids::{Seq, SessionId};
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::accounts::Row;
 use tollgate_core::ledger::{Alarm, Ledger};
-use tollgate_core::model::account::AccountId;
+use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::protocol::admin::AdminReply;
 use tollgate_core::protocol::command::{Command, Entry, Reply, Report};
+use tollgate_core::protocol::seats::seat_user;
 
 /// Of a limit, this part (0.1 %) may be in use at edges when a check is refused.
 const KEEP_PART: u64 = 1000;
@@ -58,7 +59,7 @@ struct Observed {
     admitted: u64,
     /// Units admitted without: debt.
     unleased: u64,
-    held_by_edges: Rc<Cell<u64>>,
+    held_by_edges: u64,
 }
 
 /// What an edge admitted of an account, over all its starts.
@@ -73,13 +74,15 @@ struct ByEdge {
 
 /// The observer's state: its reference ledger, and its own counts of what clients were told.
 pub(super) struct Truth {
+    /// False in scripted runs, in which it checks only that the catalog is accepted.
+    is_on: bool,
     pub(super) naive: Naive,
     calendar: Calendar,
     clocks: WallClocks,
     /// What leaders said that ledger time is, where that is not plain.
     words: Option<Words>,
-    /// Everything slept, so that the first words after it may be late.
-    has_slept: bool,
+    /// How long everything slept. The first words after that may be late.
+    slept_ms: u64,
     /// So long an edge may hear nothing and go on.
     unheard_ms: u64,
     /// How late an edge may be when windows turn over.
@@ -99,6 +102,13 @@ pub(super) struct Truth {
     by_edge: BTreeMap<(usize, usize), ByEdge>,
     recent: BTreeMap<usize, VecDeque<(u64, usize, u64)>>,
     sent: BTreeMap<(SessionId, Seq), u64>,
+    /// The seats that are taken by the newest replica, by license and user.
+    seats: BTreeSet<(Name, Name)>,
+    /// The most seats that each customer may have.
+    pub(super) seats_max: Vec<usize>,
+    pub(super) has_freed_a_seat: bool,
+    /// False if edges cannot know the time, because monotonic clocks leap or wall clocks are set.
+    knows_time: bool,
     pub(super) violation: Option<Violation>,
 }
 
@@ -106,11 +116,12 @@ impl Truth {
     pub(super) fn new(scenario: &Scenario) -> Self {
         let calendar = Calendar::new(scenario.turn, &scenario.customers);
         Self {
+            is_on: scenario.is_judged,
             naive: Naive::new(calendar.clone(), Books::new(scenario)),
             calendar,
             clocks: scenario.clocks,
             words: scenario.rests_on_a_majority().then(Words::default),
-            has_slept: false,
+            slept_ms: 0,
             unheard_ms: scenario.unheard_ms(),
             late_ms: scenario.late_ms(),
             paused_ms: 0,
@@ -124,6 +135,14 @@ impl Truth {
             by_edge: BTreeMap::new(),
             recent: BTreeMap::new(),
             sent: BTreeMap::new(),
+            seats: BTreeSet::new(),
+            seats_max: (scenario
+                .terms
+                .iter()
+                .map(|it| it.seats.map_or(0, |it| it.count as usize)))
+            .collect(),
+            has_freed_a_seat: false,
+            knows_time: scenario.leap_gap_ms.is_none() && scenario.clocks_set.is_none(),
             violation: None,
         }
     }
@@ -161,7 +180,7 @@ impl Truth {
         let fast_ms = now.min(RUN_MS) / 100;
         let ahead = time.0.saturating_sub(most + term * STEP_MS + fast_ms);
         let behind = least.saturating_sub(time.0 + BEHIND_MS);
-        if ahead > 0 || (behind > 0 && !self.has_slept) {
+        if ahead > 0 || (behind > 0 && self.slept_ms == 0) {
             let text = format!(
                 "a leader says {}, a majority of clocks {least} to {most}",
                 time.0
@@ -181,7 +200,7 @@ impl Truth {
     }
 
     /// The observer's number of an account that counts a limit.
-    pub(super) fn observe(&mut self, limit: (usize, usize), account: &AccountId) -> usize {
+    fn observe(&mut self, limit: (usize, usize), account: &AccountId) -> usize {
         if let Some(number) = self.index.get(account) {
             return *number;
         }
@@ -193,9 +212,25 @@ impl Truth {
             counter: self.calendar.counter_from(limit, begins),
             admitted: 0,
             unleased: 0,
-            held_by_edges: Rc::new(Cell::new(0)),
+            held_by_edges: 0,
         });
         number
+    }
+
+    /// The observer's number of an account, unless no quota of the run counts in it.
+    pub(super) fn number_of(&mut self, account: &AccountId) -> Option<usize> {
+        let known = self.index.get(account).copied();
+        known.or_else(|| Some(self.observe(self.calendar.counter_of(account)?.limit, account)))
+    }
+
+    /// The customer and the quota that an account counts.
+    pub(super) fn limit(&self, number: usize) -> (usize, usize) {
+        self.observed[number].counter.limit
+    }
+
+    /// True if the window of an account is over.
+    pub(super) fn has_ended(&self, number: usize, now: u64) -> bool {
+        self.time(now).least >= self.observed[number].counter.span.1
     }
 
     /// The observer's number of the account that a limit counts in now.
@@ -216,38 +251,91 @@ impl Truth {
         self.observed[number].counter.span.0
     }
 
-    pub(super) fn held_by_edges(&self, number: usize) -> Rc<Cell<u64>> {
-        Rc::clone(&self.observed[number].held_by_edges)
+    /// The units of an account in the cells of all edges, which whoever reads the cells keeps current.
+    pub(super) fn held_by_edges(&mut self, number: usize) -> &mut u64 {
+        &mut self.observed[number].held_by_edges
     }
 
-    /// A client is told yes now, by a clock that was read a moment ago, or before a pause.
-    pub(super) fn admit(
-        &mut self,
-        edge: usize,
-        number: usize,
-        units: u64,
-        (now, read_at): (u64, u64),
-    ) {
+    pub(super) fn in_cells(&self, number: usize) -> u64 {
+        self.observed[number].held_by_edges
+    }
+
+    /// A client's request has come to these costs, which must be billed.
+    pub(super) fn meter(&mut self, edge: usize, customer: usize, costs: Costs, now: u64) {
+        self.naive.meters.admit(edge, customer, costs);
+        let least = self.time(now).least.saturating_sub(self.late_ms());
+        for (meter, units) in costs.into_iter().enumerate().filter(|(_, it)| *it > 0) {
+            (self.naive.bookings).admit(edge, (customer, meter), units, least);
+        }
+    }
+
+    /// An edge has collected usage. Its clock may be 1% fast since it last heard the time.
+    pub(super) fn note_pass(&mut self, edge: usize, now: u64) {
+        let most = self.time(now).most + self.late_ms() + self.slept_ms / 100;
+        self.naive.bookings.pass(edge, most);
+    }
+
+    /// I23: at the end, the dates in reports and the hours of the ledger are right.
+    pub(super) fn check_bookings(&mut self, ledger: &Ledger) {
+        let bookings = &self.naive.bookings;
+        let wrong_date = self.knows_time.then(|| bookings.wrong_date()).flatten();
+        if let Some(text) = wrong_date.or_else(|| bookings.mistake(ledger)) {
+            self.fail(super::bookings::CHECK, None, text);
+        }
+    }
+
+    /// I22: an edge admits a user, who must have a seat in the ledger.
+    pub(super) fn check_seat(&mut self, edge: usize, customer: usize, user: usize) {
+        let seat = (
+            catalog::license(customer),
+            seat_user(catalog::user(user), &catalog::key(customer)),
+        );
+        if !self.seats.contains(&seat) {
+            let text = format!(
+                "e{edge} admits {seat:?}, and the seats are {:?}",
+                self.seats
+            );
+            self.fail("I22 seats", None, text);
+        }
+    }
+
+    /// I22: no license has more seats than its plan.
+    fn see_seats(&mut self, ledger: &Ledger) {
+        let seats = ledger.seats(None, None);
+        let seats: BTreeSet<_> = seats
+            .map(|(id, _)| (id.license.clone(), id.user.clone()))
+            .collect();
+        self.has_freed_a_seat |= !self.seats.is_subset(&seats);
+        let taken = |customer| {
+            seats
+                .iter()
+                .filter(|(of, _)| *of == catalog::license(customer))
+                .count()
+        };
+        if (self.seats_max.iter().enumerate()).any(|(customer, most)| taken(customer) > *most) {
+            self.fail(
+                "I22 seats",
+                None,
+                format!("{seats:?} are taken of {:?}", self.seats_max),
+            );
+        }
+        self.seats = seats;
+    }
+
+    /// A client is told yes, for leased units.
+    pub(super) fn admit(&mut self, edge: usize, number: usize, units: u64, now: u64) {
         let observed = &mut self.observed[number];
         observed.admitted += units;
         self.note_use(edge, number, units, now);
-        self.is_current(edge, number, read_at);
         let counter = self.observed[number].counter;
         *self.admitted.entry(counter).or_default() += units;
         self.check_issued(number);
     }
 
     /// A client is told that it may use so many units, and will say how many it did.
-    pub(super) fn reserve(
-        &mut self,
-        edge: usize,
-        number: usize,
-        units: u64,
-        (now, read_at): (u64, u64),
-    ) {
+    pub(super) fn reserve(&mut self, edge: usize, number: usize, units: u64, now: u64) {
         // It is in use, and nothing has been used yet.
         self.note_use(edge, number, 0, now);
-        self.is_current(edge, number, read_at);
         let counter = self.observed[number].counter;
         *self.reserved.entry(counter).or_default() += units;
         self.check_issued(number);
@@ -359,7 +447,7 @@ impl Truth {
 
     /// An edge decides on an account: its window has begun by ledger time, and is not over for longer than an edge in
     /// contact can be late.
-    fn is_current(&mut self, edge: usize, number: usize, now: u64) {
+    pub(super) fn is_current(&mut self, edge: usize, number: usize, now: u64) {
         let Observed {
             account, counter, ..
         } = &self.observed[number];
@@ -411,6 +499,13 @@ impl Truth {
             );
             self.fail("P3 refused while units are left", Some(&account), text);
         }
+    }
+
+    /// True if a request of this cost leaves more than half of a quota, in a window that goes on.
+    pub(super) fn is_far_from_quota(&self, number: usize, cost: u64, now: u64) -> bool {
+        let (observed, (admitted, quota)) = (&self.observed[number], self.standing(number));
+        let taken = admitted + observed.unleased + self.in_hand(&observed.counter, now);
+        taken + cost < quota / 2 && self.time(now).most < observed.counter.span.1
     }
 
     /// A check of one unit on a healthy network waits, the first of its edge in a window that it was ready for.
@@ -472,8 +567,8 @@ impl Truth {
             *self.naive.refunds.unreported.entry(account).or_default() += unreported;
         }
         if keeps_journal {
-            // The interval, the tick it is looked at in, and the sync.
-            let since = now.saturating_sub(JOURNAL_INTERVAL_MS + 250 + 2 * SYNC_MS.1);
+            // The edge measures the interval with a clock that may be 1% slow.
+            let since = now.saturating_sub(JOURNAL_INTERVAL_MS + JOURNAL_INTERVAL_MS / 100);
             let recent = self.recent.entry(edge).or_default();
             let late: Vec<_> = recent
                 .iter()
@@ -495,6 +590,9 @@ impl Truth {
 
     /// An entry is committed: what it does is decided here, whatever the replicas make of it.
     pub(super) fn commit(&mut self, entry: &Entry) {
+        if !self.is_on {
+            return self.naive.note_changes(entry);
+        }
         let expected = self.naive.apply(entry);
         if let Some((check, account, text)) = self.naive.broken.take() {
             self.fail(check, Some(&account), text);
@@ -533,6 +631,13 @@ impl Truth {
         replies: &[Reply],
         alarms: &[Alarm],
     ) {
+        let is_refused = |reply: &&Reply| matches!(reply, Reply::Admin(it) if matches!(**it, AdminReply::Invalid(_) | AdminReply::Malformed(_)));
+        if let Some(reply) = replies.iter().find(is_refused) {
+            self.fail("catalog", None, format!("index {index}: {reply:?}"));
+        }
+        if !self.is_on {
+            return;
+        }
         let at = usize::try_from(index - 1).unwrap_or(usize::MAX);
         let digest = ledger.digest();
         if at < self.digests.len() {
@@ -546,6 +651,7 @@ impl Truth {
             return;
         }
         self.digests.push(digest);
+        self.see_seats(ledger);
         if let Some(alarm) = alarms.iter().find(|alarm| !self.is_expected(alarm)) {
             self.fail("alarm", None, format!("index {index}: {alarm:?}"));
         }
@@ -670,7 +776,7 @@ impl Truth {
             false => pools(&observed.account),
         };
         let row = self.naive.row(&observed.account);
-        let cells = observed.held_by_edges.get();
+        let cells = observed.held_by_edges;
         let unsettled = observed.admitted.saturating_sub(row.settled - row.excess);
         if pools + cells + unsettled > row.out + self.naive.refunds.bound(&observed.account) {
             let text = format!(
@@ -688,7 +794,7 @@ impl Truth {
         let row = self.naive.row(&observed.account);
         let unsettled = observed.admitted.saturating_sub(row.settled - row.excess);
         row.out
-            .saturating_sub(pools + observed.held_by_edges.get() + unsettled)
+            .saturating_sub(pools + observed.held_by_edges + unsettled)
     }
 
     /// The number that its limit must have for an account to allow so many units.
@@ -720,7 +826,7 @@ impl Truth {
 
     /// All processes slept: what was used last is as recent as before.
     pub(super) fn slept(&mut self, ms: u64) {
-        self.has_slept = true;
+        self.slept_ms += ms;
         if let Some(words) = &mut self.words {
             words.slept(ms);
         }
@@ -763,7 +869,7 @@ impl Truth {
             return;
         }
         let row = self.naive.row(&observed.account);
-        let cells = observed.held_by_edges.get();
+        let cells = observed.held_by_edges;
         if pools + cells != row.out {
             let text = format!("pools {pools} + cells {cells} ≠ out {}", row.out);
             let account = observed.account.clone();

@@ -1,18 +1,13 @@
-//! The messages that simulated processes exchange: those of the core, and those that the drivers
-//! add.
+//! The messages that simulated processes exchange.
 
 use super::confirm::Proof;
 use super::handover::GivenUp;
 use super::network::Actor;
-use std::sync::Arc;
-use tollgate_core::base::ids::{Boot, LeaseNo, Revision, Seq, SessionId, Units};
+use tollgate_core::base::ids::{Boot, SessionId};
 use tollgate_core::base::time::{LedgerTime, Mono};
-use tollgate_core::model::principal::Principal;
-use tollgate_core::model::terms::CallerTerms;
-use tollgate_core::protocol::command::{Command, OpenSession, OpenSessionReply, Reply, Report};
-use tollgate_core::protocol::message::{
-    Demand, Held, Lease, LeaseAnswer, Recall, Route, SessionAnswer, Shares, SlotAnswer, Standing,
-};
+use tollgate_core::protocol::command::{Command, Reply};
+use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
+use tollgate_edge::simulation::Arrival;
 
 /// A message on its way between two processes; dropped when its receiver started anew meanwhile.
 #[derive(Clone, Debug)]
@@ -21,7 +16,6 @@ pub(super) struct Envelope {
     pub(super) to: Actor,
     /// Which start of the receiver it is for.
     pub(super) to_start: u32,
-    pub(super) from_start: u32,
     pub(super) wire: Wire,
 }
 
@@ -30,37 +24,14 @@ pub(super) struct Envelope {
 pub(super) enum Asker {
     /// The node itself: its boot, its issuer's position, or an assignment.
     Node,
-    /// An edge connected to the node, about a boot of a session where it has one.
+    /// The edge of a connection, about a boot of a session if it has one.
     Edge {
-        edge: usize,
-        start: u32,
+        connection: u64,
+        number: u64,
         about: Option<(SessionId, Boot)>,
     },
     /// Nobody: the workload's changes are repeated until they are in the log.
     Nobody,
-}
-
-/// The slot table, as far as a run needs it.
-#[derive(Clone, Debug)]
-pub(super) struct Routes {
-    /// Log index of its newest change.
-    pub(super) index: u64,
-    pub(super) slots: Vec<Route>,
-}
-
-/// The answer to a resolve.
-#[derive(Clone, Debug)]
-pub(super) struct Resolved {
-    pub(super) customer: usize,
-    pub(super) lease_no: LeaseNo,
-    /// `None` from a node that does not know the key yet, or cannot prove that its view is current.
-    pub(super) who: Option<Arc<Principal>>,
-    /// The terms that go with `who`.
-    pub(super) terms: Arc<CallerTerms>,
-    /// It is nobody's any more.
-    pub(super) is_revoked: bool,
-    pub(super) revision: Revision,
-    pub(super) lease: Option<SlotAnswer>,
 }
 
 /// The streams of a connection, each of which keeps its order; they overtake each other.
@@ -76,19 +47,20 @@ impl Stream {
 }
 
 impl Wire {
-    pub(super) fn stream(&self) -> Stream {
+    /// The stream of a message, and its connection if it has one.
+    pub(super) fn stream(&self) -> (Stream, Option<u64>) {
+        use {EdgeMessage as E, NodeMessage as N};
         match self {
-            Self::Resolve { .. }
-            | Self::Lease(_)
-            | Self::Held(_)
-            | Self::Demand(_)
-            | Self::Shares { .. }
-            | Self::Resolved(_)
-            | Self::Answer(_) => Stream::Lease,
-            Self::Report(..) | Self::Close { .. } | Self::Reported(_) | Self::Closed(_) => {
-                Stream::Report
+            Self::ToNode(id, E::Report(_) | E::DatedReport(..) | E::CloseSession { .. })
+            | Self::ToEdge(id, N::Report(_) | N::Closed(_)) => (Stream::Report, Some(*id)),
+            Self::ToNode(id, E::Resolve(_) | E::Lease(_) | E::Held(_) | E::Demand(_))
+            | Self::ToNode(id, E::Seats(_) | E::Estimates(_) | E::ManyNetworks(_))
+            | Self::ToEdge(id, N::Resolve(_) | N::Lease(_) | N::Shares(_))
+            | Self::ToEdge(id, N::Seats(_) | N::Estimates(_)) => (Stream::Lease, Some(*id)),
+            Self::ToNode(id, _) | Self::ToEdge(id, _) | Self::Welcome(id, _) => {
+                (Stream::Control, Some(*id))
             }
-            _ => Stream::Control,
+            _ => (Stream::Control, None),
         }
     }
 }
@@ -96,70 +68,11 @@ impl Wire {
 /// A message between two simulated processes.
 #[derive(Clone, Debug)]
 pub(super) enum Wire {
-    // edge → node
-    Hello {
-        boot: Boot,
-    },
-    Open(OpenSession),
-    Keepalive {
-        boot: Boot,
-        sent: Mono,
-    },
-    Resolve {
-        boot: Boot,
-        customer: usize,
-        lease_no: LeaseNo,
-        need: Units,
-    },
-    Lease(Lease),
-    Held(Held),
-    Demand(Demand),
-    /// A report, and when its usage happened if the edge says so.
-    Report(Report, Option<LedgerTime>),
-    Close {
-        session: SessionId,
-        boot: Boot,
-        last_seq: Seq,
-    },
-    Changes,
-    // node → edge
-    Welcome {
-        boot: Boot,
-        routes: Routes,
-        revision: Revision,
-    },
-    Opened(OpenSessionReply),
-    Alive {
-        /// The keepalive's, back.
-        sent: Mono,
-        /// When the node had it, by its own clock.
-        received: Mono,
-        confirmed_age_ms: Option<u64>,
-        time: LedgerTime,
-        revision: Revision,
-    },
-    Resolved(Resolved),
-    Answer(LeaseAnswer),
-    Recall(Recall),
-    /// For shares, beside `Alive`; `from` is the boot that said it.
-    Standing {
-        from: Boot,
-        standing: Standing,
-    },
-    Shares {
-        from: Boot,
-        shares: Shares,
-    },
-    Reported(SessionAnswer),
-    Closed(SessionAnswer),
-    Push {
-        revision: Revision,
-    },
-    Changed {
-        revision: Revision,
-    },
-    Routes(Routes),
-    // node ↔ node
+    /// The node's part of the handshake on the connection with this number.
+    Welcome(u64, Arrival),
+    ToNode(u64, EdgeMessage),
+    ToEdge(u64, NodeMessage),
+    // The others are between nodes.
     Beat {
         boot: Boot,
         sent: Mono,
@@ -173,6 +86,8 @@ pub(super) enum Wire {
         index: u64,
     },
     Forward {
+        /// Which start of the sender asks.
+        start: u32,
         asker: Asker,
         command: Box<Command>,
     },

@@ -6,7 +6,8 @@
 //! [`super::truth`] is asked whether a promise was violated.
 
 use super::catalog;
-use super::check::Ask;
+use super::check::Check;
+use super::connections::Connection;
 use super::edge::Edge;
 use super::finish::{Finish, Probe};
 use super::nemesis::Undo;
@@ -21,14 +22,15 @@ use super::shares::{Usable, Watch};
 use super::situations::Reached;
 use super::story::Story;
 use super::truth::{Truth, Violation};
-use super::wire::{Envelope, Wire};
+use super::wire::{Envelope, Stream, Wire};
 use std::cmp::Ordering;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use tollgate_core::base::ids::Slot;
 use tollgate_core::model::catalog::OnSwitch;
+use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
 
 /// Events of one run at most: beyond, something runs in circles.
-const EVENTS_MAX: u64 = 400_000;
+const EVENTS_MAX: u64 = 2_000_000;
 
 /// Something that happens.
 #[derive(Clone, Debug)]
@@ -46,9 +48,17 @@ pub(super) enum Event {
         node: usize,
         start: u32,
     },
-    EdgeTick {
-        edge: usize,
-        start: u32,
+    ConnectionsTick,
+    /// A message of a connection's Control stream arrives.
+    Flow {
+        id: u64,
+        to: Actor,
+    },
+    /// A node stops waiting for the reply to what an edge has asked on a connection.
+    GiveUp {
+        node: usize,
+        id: u64,
+        number: u64,
     },
     EdgeWake {
         edge: usize,
@@ -57,7 +67,6 @@ pub(super) enum Event {
     JournalSynced {
         edge: usize,
         start: u32,
-        records: usize,
     },
     Flush {
         node: usize,
@@ -68,19 +77,11 @@ pub(super) enum Event {
         node: usize,
         start: u32,
     },
-    /// A client says what a request came to.
-    Settle {
-        edge: usize,
-        start: u32,
-        reserved: u64,
-        used: u64,
-    },
-    /// A request that had a permit is over.
+    /// The request of a check ends. If it has a reservation, it comes to `used`.
     RequestEnds {
         edge: usize,
-        start: u32,
-        customer: usize,
-        permit: u64,
+        check: u64,
+        used: u64,
     },
     Commit {
         node: usize,
@@ -96,7 +97,7 @@ pub(super) enum Event {
     /// A client's request that waited at an edge, which stood still.
     Ask {
         edge: usize,
-        ask: Ask,
+        check: Check,
     },
     Fault,
     Undo(Undo),
@@ -130,16 +131,16 @@ impl Event {
     pub(super) fn process(&self) -> Option<Actor> {
         match self {
             Self::TakeIn(envelope) => Some(envelope.to),
+            Self::Flow { to, .. } => Some(*to),
             Self::NodeTick { node, .. }
+            | Self::GiveUp { node, .. }
             | Self::Flush { node, .. }
             | Self::Divide { node, .. }
             | Self::Commit { node, .. }
             | Self::Apply { node, .. } => Some(Actor::Node(*node)),
-            Self::EdgeTick { edge, .. }
-            | Self::EdgeWake { edge, .. }
+            Self::EdgeWake { edge, .. }
             | Self::JournalSynced { edge, .. }
             | Self::RequestEnds { edge, .. }
-            | Self::Settle { edge, .. }
             | Self::Ask { edge, .. } => Some(Actor::Edge(*edge)),
             _ => None,
         }
@@ -205,6 +206,7 @@ pub(super) struct World {
     pub(super) raft: Raft,
     pub(super) nodes: Vec<Node>,
     pub(super) edges: Vec<Edge>,
+    pub(super) connections: BTreeMap<u64, Connection>,
     pub(super) truth: Truth,
     /// Judges rates and permits.
     pub(super) watch: Watch,
@@ -219,6 +221,8 @@ pub(super) struct World {
     /// Checks and faults go on.
     pub(super) busy: bool,
     pub(super) silent_until: u64,
+    /// The index of the log entry that created the catalog.
+    pub(super) set_up_at: Option<u64>,
     /// When the log had it that a key is revoked.
     pub(super) revoked_at: Option<u64>,
     /// The next surrender is not answered, see [`super::scenario::Fault::LoseSurrender`].
@@ -234,17 +238,16 @@ fn moves_units(event: &Event) -> bool {
     match event {
         Event::Deliver(envelope) | Event::TakeIn(envelope) => matches!(
             envelope.wire,
-            Wire::Lease(_)
-                | Wire::Held(_)
-                | Wire::Resolve { .. }
-                | Wire::Reply { .. }
-                | Wire::Answer(_)
-                | Wire::Resolved(_)
-                | Wire::Recall(_)
+            Wire::Reply { .. }
+                | Wire::ToNode(
+                    _,
+                    EdgeMessage::Lease(_) | EdgeMessage::Held(_) | EdgeMessage::Resolve(_)
+                )
+                | Wire::ToEdge(_, NodeMessage::Lease(_) | NodeMessage::Resolve(_))
         ),
         Event::NodeTick { .. } | Event::Commit { .. } | Event::Apply { .. } => true,
         Event::RaftTick | Event::Fault | Event::HandOver => true,
-        Event::JournalSynced { .. } | Event::Wake { .. } | Event::Settle { .. } => true,
+        Event::Wake { .. } | Event::RequestEnds { .. } => true,
         _ => false,
     }
 }
@@ -282,8 +285,9 @@ impl World {
             raft: Raft::new(),
             nodes: Node::all(nodes),
             edges: (0..edges)
-                .map(|edge| Edge::new(edge, nodes, scenario.has_journal(edge)))
+                .map(|edge| Edge::new(nodes, scenario.has_journal(edge)))
                 .collect(),
+            connections: BTreeMap::new(),
             truth: Truth::new(&scenario),
             watch: Watch::default(),
             story,
@@ -295,6 +299,7 @@ impl World {
             next_change: 0,
             busy: true,
             silent_until: 0,
+            set_up_at: None,
             revoked_at: None,
             loses_surrender: false,
             end_at: scenario.run_ms,
@@ -317,9 +322,15 @@ impl World {
             self.at(delay, Event::StartEdge { edge });
         }
         self.at(1, Event::RaftTick);
-        if self.scenario.licensing {
+        self.at(1, Event::ConnectionsTick);
+        if self.scenario.version > 1 {
             let change = self.next_change();
-            self.raft.ask(catalog::raise_version(change));
+            (self.raft).ask(catalog::raise_version(change, self.scenario.version));
+        }
+        if !self.scenario.is_judged {
+            return;
+        }
+        if self.scenario.licensing {
             self.at(400, Event::Credit);
         }
         let change = self.next_change();
@@ -377,6 +388,12 @@ impl World {
         self.raft.ask(catalog::revoke(change, customer));
     }
 
+    /// A number that nothing else in the run has.
+    pub(super) fn next_number(&mut self) -> u64 {
+        self.number += 1;
+        self.number
+    }
+
     /// Schedules an event after a delay.
     pub(super) fn at(&mut self, delay: u64, event: Event) {
         self.number += 1;
@@ -402,32 +419,44 @@ impl World {
 
     /// Runs to the end, or to the first broken promise.
     pub(super) fn run(&mut self) -> Option<Violation> {
-        let mut events = 0;
-        while let Some(Scheduled { at, event, .. }) = self.queue.pop() {
-            self.now = at;
-            events += 1;
-            let moves = moves_units(&event);
-            self.step(*event);
-            if moves {
-                self.check_held();
-            }
-            self.see_shares();
-            if let Some(violation) = self.truth.violation.take() {
-                return Some(violation);
-            }
+        for _ in 0..EVENTS_MAX {
+            let violation = self.next_event();
             let is_over = |until| self.now - self.slept_ms > until;
-            if self.done || self.script.until_ms.is_some_and(is_over) {
-                return None;
-            }
-            if events == EVENTS_MAX {
-                let text = format!(
-                    "{EVENTS_MAX} events in {} ms: something runs in circles",
-                    self.now
-                );
-                self.truth.fail("L liveness", None, text);
+            if violation.is_some() || self.done || self.script.until_ms.is_some_and(is_over) {
+                return violation;
             }
         }
+        let text = format!(
+            "{EVENTS_MAX} events in {} ms: something runs in circles",
+            self.now
+        );
+        self.truth.fail("L liveness", None, text);
+        self.truth.violation.take()
+    }
+
+    /// Runs until a time, or to the first broken promise.
+    pub(super) fn run_until(&mut self, time: u64) -> Option<Violation> {
+        while self.queue.peek().is_some_and(|next| next.at <= time) {
+            if let Some(violation) = self.next_event() {
+                return Some(violation);
+            }
+        }
+        self.now = time;
         None
+    }
+
+    fn next_event(&mut self) -> Option<Violation> {
+        let Scheduled { at, event, .. } = self.queue.pop()?;
+        let is_new_second = at / 1000 != std::mem::replace(&mut self.now, at) / 1000;
+        let moves = moves_units(&event);
+        self.step(*event);
+        if moves {
+            self.check_held();
+        }
+        if is_new_second {
+            self.see_shares();
+        }
+        self.truth.violation.take()
     }
 
     fn step(&mut self, event: Event) {
@@ -441,32 +470,19 @@ impl World {
             Event::StartNode { node } => self.start_node(node),
             Event::StartEdge { edge } => self.start_edge(edge),
             Event::NodeTick { node, start } => self.node_tick(node, start),
-            Event::EdgeTick { edge, start } => self.edge_tick(edge, start),
-            Event::EdgeWake { edge, start } => self.edge_wake(edge, start),
-            Event::JournalSynced {
-                edge,
-                start,
-                records,
-            } => self.journal_synced(edge, start, records),
+            Event::ConnectionsTick => self.connections_tick(),
+            Event::Flow { id, to } => self.flow(id, to),
+            Event::GiveUp { id, number, .. } => self.give_up_proposal(id, number),
+            Event::EdgeWake { edge, start } => self.wake_edge(edge, start),
+            Event::JournalSynced { edge, start } => self.finish_write(edge, start),
             Event::Flush { node, start } => self.flush(node, start),
             Event::Commit { node, start } => self.commit(node, start),
             Event::Divide { node, start } => self.divide_in_time(node, start),
-            Event::RequestEnds {
-                edge,
-                start,
-                customer,
-                permit,
-            } => self.request_ends((edge, start), (customer, permit)),
-            Event::Settle {
-                edge,
-                start,
-                reserved,
-                used,
-            } => self.settle((edge, start), reserved, used),
+            Event::RequestEnds { edge, check, used } => self.end_request(edge, check, used),
             Event::Apply { node, start, index } => self.apply(node, start, index),
             Event::RaftTick => self.raft_tick(),
             Event::Check => self.next_check(),
-            Event::Ask { edge, ask } => self.ask(edge, ask),
+            Event::Ask { edge, check } => self.check(edge, check),
             Event::Fault => self.next_fault(),
             Event::Undo(undo) => self.undo(undo),
             Event::Pause => self.next_pause(),
@@ -487,52 +503,39 @@ impl World {
     pub(super) fn start_of(&self, actor: Actor) -> Option<u32> {
         let (up, start) = match actor {
             Actor::Node(node) => (self.nodes[node].up, self.nodes[node].start),
-            Actor::Edge(edge) => (self.edges[edge].up, self.edges[edge].start),
+            Actor::Edge(edge) => (self.edges[edge].process.is_some(), self.edges[edge].start),
         };
         up.then_some(start)
     }
 
     /// Puts a message on the network.
     pub(super) fn send(&mut self, from: Actor, to: Actor, wire: Wire) {
-        let (Some(from_start), Some(to_start)) = (self.start_of(from), self.start_of(to)) else {
+        let (Some(_), Some(to_start)) = (self.start_of(from), self.start_of(to)) else {
             return;
         };
         let Some(wire) = self.hold_back(from, (to, to_start), wire) else {
             return;
         };
-        let [first, second] = self.network.send(
-            &mut self.random.network,
-            self.now,
-            (from, to),
-            wire.stream(),
-        );
-        if first.is_none() {
-            self.story
-                .tell(self.now, || format!("{from} → {to} LOST {wire:?}"));
-        }
+        let stream = match wire.stream() {
+            (Stream::Control, Some(id)) => return self.send_in_order(id, to, wire),
+            (stream, _) => stream,
+        };
+        let [first, second] =
+            (self.network).send(&mut self.random.network, self.now, (from, to), stream);
+        let envelope = Envelope {
+            from,
+            to,
+            to_start,
+            wire,
+        };
         if let Some(delay) = second {
-            self.at(
-                delay,
-                Event::Deliver(Envelope {
-                    from,
-                    to,
-                    from_start,
-                    to_start,
-                    wire: wire.clone(),
-                }),
-            );
+            self.at(delay, Event::Deliver(envelope.clone()));
         }
-        if let Some(delay) = first {
-            self.at(
-                delay,
-                Event::Deliver(Envelope {
-                    from,
-                    to,
-                    from_start,
-                    to_start,
-                    wire,
-                }),
-            );
+        match first {
+            Some(delay) => self.at(delay, Event::Deliver(envelope)),
+            None => (self.story).tell(self.now, || {
+                format!("{from} → {to} LOST {:?}", envelope.wire)
+            }),
         }
     }
 
@@ -548,16 +551,12 @@ impl World {
 
     /// A process takes in a message, if it is the one that the message was for.
     fn take_in(&mut self, envelope: Envelope) {
-        if self.start_of(envelope.to) != Some(envelope.to_start) {
-            return;
+        if self.start_of(envelope.to) == Some(envelope.to_start) {
+            self.receive(envelope.from, envelope.to, envelope.wire);
         }
-        let Envelope {
-            from,
-            to,
-            from_start,
-            wire,
-            ..
-        } = envelope;
+    }
+
+    pub(super) fn receive(&mut self, from: Actor, to: Actor, wire: Wire) {
         let trace = !matches!(
             wire,
             Wire::Lead { .. } | Wire::Beat { .. } | Wire::Confirmed(_)
@@ -565,9 +564,11 @@ impl World {
         if trace {
             self.story.hear(self.now, (from, to), &wire);
         }
-        match to {
-            Actor::Node(node) => self.node_receives(node, from, from_start, wire),
-            Actor::Edge(edge) => self.edge_receives(edge, from, wire),
+        match (from, to, wire) {
+            (Actor::Node(other), Actor::Node(node), wire) => self.node_receives(node, other, wire),
+            (Actor::Node(node), Actor::Edge(edge), wire) => self.edge_receives(edge, node, wire),
+            (_, Actor::Node(node), Wire::ToNode(id, message)) => self.serve(node, id, message),
+            (.., wire) => unreachable!("{from} does not send {wire:?} to {to}"),
         }
     }
 }

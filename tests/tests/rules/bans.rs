@@ -79,6 +79,46 @@ const BANS: &[Ban] = &[
         excuse: Some("// HASH ORDER: "),
     },
     Ban {
+        says: "of the edge only its shell has tokio, sockets, files and random numbers; a lock that needs no runtime may say why with `// OUTSIDE THE SHELL:`",
+        words: &[
+            "tokio",
+            "quinn",
+            "quic",
+            "fs",
+            "UdpSocket",
+            "getrandom",
+            "std::thread",
+        ],
+        // `lib.rs` only re-exports an error of QUIC.
+        holds_in: |path| in_edge(path, "") && !in_edge(path, "shell/") && !in_edge(path, "lib.rs"),
+        excuse: Some("// OUTSIDE THE SHELL: "),
+    },
+    Ban {
+        says: "the edge reads the system's time only in base/clock and in its shell, which the simulator can replace",
+        words: &[
+            "Instant::now",
+            "SystemTime::now",
+            "clock_gettime",
+            "elapsed",
+        ],
+        holds_in: |path| {
+            in_edge(path, "") && !in_edge(path, "shell/") && !in_edge(path, "base/clock/")
+        },
+        excuse: None,
+    },
+    Ban {
+        says: "the edge's driver is a state machine: it is told the time, and never waits",
+        words: &["base::clock", "clock::now", "Clock", "async", "await"],
+        holds_in: in_driver,
+        excuse: None,
+    },
+    Ban {
+        says: "the parts of the edge's driver own their state, and only driver/mod.rs sees all of them",
+        words: &["Driver"],
+        holds_in: |path| in_driver(path) && !in_edge(path, "driver/mod.rs"),
+        excuse: None,
+    },
+    Ban {
         says: "of the product only the binary's crate prints, and a node that ends at once, its last words",
         words: &["print!", "println!", "eprint!", "eprintln!", "dbg!"],
         holds_in: |path| {
@@ -121,6 +161,16 @@ const BANS: &[Ban] = &[
 
 fn in_binary(path: &str) -> bool {
     path.starts_with("crates/tollgate/src/")
+}
+
+fn in_edge(path: &str, place: &str) -> bool {
+    let inside = path.strip_prefix("crates/edge/src/");
+    inside.is_some_and(|inside| inside.starts_with(place))
+}
+
+/// Files named `testing.rs` are compiled only for tests.
+fn in_driver(path: &str) -> bool {
+    in_edge(path, "driver/") && !path.ends_with("/testing.rs")
 }
 
 fn in_core(path: &str) -> bool {
@@ -298,6 +348,24 @@ fn a_ban_holds_where_it_says() {
         caught("crates/edge/src/handle/mod.rs", "    eprintln!();"),
         1
     );
+    for (line, allowed_in) in [
+        ("tokio::spawn(task);", "shell/mod.rs"),
+        ("use std::fs::File;", "shell/journal_file.rs"),
+        ("let now = Instant::now();", "base/clock/portable.rs"),
+        ("let now = clock::now();", "cells/share.rs"),
+        ("impl Driver {", "driver/mod.rs"),
+    ] {
+        assert_eq!(
+            caught("crates/edge/src/driver/leases/mod.rs", line),
+            1,
+            "{line}"
+        );
+        assert_eq!(
+            caught(&format!("crates/edge/src/{allowed_in}"), line),
+            0,
+            "{line}"
+        );
+    }
     for line in ["eprintln!();", "let out = std::io::stdout().lock();"] {
         assert_eq!(caught("crates/tollgate/src/main.rs", line), 1);
         assert_eq!(caught("crates/tollgate/src/cli/terminal.rs", line), 0);

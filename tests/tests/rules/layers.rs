@@ -34,7 +34,9 @@ const LAYERS: &[(&str, &[&str])] = &[
             "principal",
             "cache",
             "driver",
+            "shell",
             "handle",
+            "simulation",
         ],
     ),
     (

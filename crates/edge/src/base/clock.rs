@@ -2,13 +2,15 @@
 //!
 //! The clock must keep counting while the machine is suspended. Otherwise a cache that went stale
 //! during a suspend would look fresh. `linux.rs` and `portable.rs` choose such a clock for each
-//! system. [`now`] is exact and is used by the driver. On Linux, [`of_checks`] costs a third as
+//! system. [`now`] is exact and is what the driver is told. On Linux, [`of_checks`] costs a third as
 //! much, but may be up to [`LATE_MS`] late.
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 mod linux;
 #[cfg(any(test, not(any(target_os = "linux", target_os = "android"))))]
 mod portable;
+#[cfg(feature = "simulation")]
+pub(crate) mod simulated;
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 use linux as system;
@@ -56,6 +58,10 @@ impl Clock {
 /// Milliseconds since an arbitrary moment in the past, including time in suspend.
 #[inline]
 pub(crate) fn now() -> Mono {
+    #[cfg(feature = "simulation")]
+    if let Some(time) = simulated::get() {
+        return Mono(time.nanos / 1_000_000);
+    }
     system::now()
 }
 
@@ -63,11 +69,19 @@ pub(crate) fn now() -> Mono {
 /// admit too much.
 #[inline]
 pub(crate) fn nanos() -> u64 {
+    #[cfg(feature = "simulation")]
+    if let Some(time) = simulated::get() {
+        return time.nanos;
+    }
     system::nanos()
 }
 
 /// Like [`now`], but may be [`LATE_MS`] late if that is cheaper.
 #[inline]
 pub(crate) fn of_checks() -> Mono {
+    #[cfg(feature = "simulation")]
+    if let Some(time) = simulated::get() {
+        return time.of_checks;
+    }
     system::of_checks()
 }

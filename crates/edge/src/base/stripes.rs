@@ -12,7 +12,7 @@
 use super::membarrier;
 use std::cell::{Cell, OnceCell};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// The most threads that have their own stripe. Further threads share the last stripe.
 const ALONE_MAX: usize = 128;
@@ -24,6 +24,8 @@ pub(crate) const SHARED: usize = ALONE_MAX;
 const NOT_ASKED: usize = usize::MAX;
 
 static TAKEN: [AtomicBool; ALONE_MAX] = [const { AtomicBool::new(false) }; ALONE_MAX];
+/// No stripe from this one up to [`SHARED`] has ever had an owner.
+static NEVER_TAKEN: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static STRIPE: Cell<usize> = const { Cell::new(NOT_ASKED) };
@@ -81,8 +83,18 @@ fn ask() -> usize {
         })
     });
     let stripe = found.filter(|_| kept).unwrap_or(SHARED);
+    if stripe < SHARED {
+        // ORDERING: this is written before the thread counts on its stripe, so whoever would see
+        // such a count, through `fence` or otherwise, sees this too.
+        NEVER_TAKEN.fetch_max(stripe + 1, Ordering::SeqCst);
+    }
     STRIPE.set(stripe);
     stripe
+}
+
+/// The stripes on which any thread has ever counted.
+pub(crate) fn used() -> impl Iterator<Item = usize> + Clone {
+    (0..NEVER_TAKEN.load(Ordering::SeqCst)).chain([SHARED])
 }
 
 /// True if the kernel supports membarrier(2) for this process.
@@ -103,6 +115,11 @@ fn barriers_work() -> bool {
 pub(crate) fn fence() -> bool {
     // Without membarrier(2) no thread owns a stripe, and checks execute their own barriers.
     std::sync::atomic::fence(Ordering::SeqCst);
+    #[cfg(feature = "simulation")]
+    if super::clock::simulated::get().is_some() {
+        // A simulated edge has only one thread.
+        return true;
+    }
     if !barriers_work() {
         return true;
     }

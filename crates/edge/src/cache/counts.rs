@@ -101,12 +101,14 @@ impl Counts {
         if !stripes::fence() {
             return Look([false; STRIPES]);
         }
-        Look(std::array::from_fn(|at| self.stripes[at].is_quiet()))
+        let mut quiet = [true; STRIPES];
+        stripes::used().for_each(|at| quiet[at] = self.stripes[at].is_quiet());
+        Look(quiet)
     }
 
     /// A number that changes whenever a check begins or ends.
     pub(crate) fn activity(&self) -> u64 {
-        let counters = self.stripes.iter();
+        let counters = stripes::used().map(|at| &self.stripes[at]);
         let counters = counters.flat_map(|stripe| stripe.left.iter().chain([&stripe.entered]));
         // ORDERING: Acquire, paired with the Release in `add_one`, so a counted check's usage is seen.
         let counts = counters.map(|count| count.load(Ordering::Acquire));
@@ -116,7 +118,9 @@ impl Counts {
     pub(crate) fn totals(&self) -> CheckCounts {
         CheckCounts(std::array::from_fn(|reason| {
             let of = |stripe: &Stripe| stripe.left[reason].load(Ordering::Relaxed);
-            self.stripes.iter().map(of).fold(0, u64::wrapping_add)
+            stripes::used()
+                .map(|at| of(&self.stripes[at]))
+                .fold(0, u64::wrapping_add)
         }))
     }
 }

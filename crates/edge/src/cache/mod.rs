@@ -20,7 +20,7 @@ mod writes;
 pub(crate) use authorize::Found;
 
 use crate::api::{Identity, Outcome, Reason, Request};
-use crate::base::clock;
+use crate::base::{clock, planted};
 use crate::principal::credential::{self, Hash, HashKeys};
 use crate::principal::{LimitMask, Permits, Principal};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -179,7 +179,7 @@ pub(crate) struct PrincipalCache {
 
 impl PrincipalCache {
     pub(crate) fn new(hash_keys: HashKeys, max_stale_ms: u64) -> Self {
-        Self {
+        let mut cache = Self {
             sources: SourceLimiter::new(),
             reservations: Reservations::new(hash_keys),
             hash_keys,
@@ -201,7 +201,11 @@ impl PrincipalCache {
             known: AtomicU64::new(0),
             admits_when_stale: AtomicBool::new(false),
             silent: Slot::all().map(|_| AtomicBool::new(false)).collect(),
-        }
+        };
+        planted!(stale_view_trusted, {
+            cache.max_stale_ms = u64::MAX;
+        });
+        cache
     }
 
     /// Makes one attempt at `now`, which may be up to [`clock::LATE_MS`] late.

@@ -124,7 +124,7 @@ impl PrincipalCache {
             || (self.open.load(Ordering::SeqCst) && self.admits_when_stale.load(Ordering::Relaxed))
     }
 
-    /// True if the slot's issuer has stopped answering, as found by `driver/silence.rs`.
+    /// True if the slot's issuer has stopped answering, as found by `driver/keepalives.rs`.
     pub(crate) fn is_silent(&self, slot: Slot) -> bool {
         self.silent[slot.index()].load(Ordering::Relaxed)
     }

@@ -120,8 +120,8 @@ impl PrincipalCache {
 /// A share that has too little: the index of its limit, its cell, and the cost.
 type Lack<'a> = (usize, &'a ShareCell, Units);
 
-/// If the issuer has refused the quota at `index`, returns the quota that stays exhausted the
-/// longest and when to retry. Returns `None` if the issuer should be asked.
+/// If an issuer has refused the quota at `index` or another one that has too little, returns the quota
+/// that stays exhausted the longest and when to retry. Returns `None` if the issuers should be asked.
 fn quota_refusal(
     (now, time): (Mono, LedgerTime),
     principal: &Principal,
@@ -144,7 +144,8 @@ fn quota_refusal(
                 retry_after_ms: UNAVAILABLE_RETRY_MS,
             })
         };
-        let Some(refused) = cell.refused(now, cost).or_else(estimated) else {
+        let by_issuer = cell.refused(now, cost);
+        let Some(refused) = by_issuer.or_else(estimated) else {
             continue;
         };
         let retry = match (refused, cell.ends_at()) {
@@ -160,7 +161,10 @@ fn quota_refusal(
             // The next window brings new units.
             (_, ends_at) => Some(ends_at.since_ms(time)),
         };
-        is_refused |= at == index;
+        // The driver does not let a request wait for one quota while the issuer of another refuses it.
+        let is_lacking =
+            cell.quota().free() < cost && (!plan.shadow.has(at) || plan.shadow.has(index));
+        is_refused |= at == index || (by_issuer.is_some() && is_lacking);
         // On a tie, the quota that refused the charge wins, and otherwise the first in the plan.
         let rank = (retry.unwrap_or(u64::MAX), at == index);
         if longest.is_none_or(|(best, _)| rank > best) {

@@ -4,6 +4,7 @@
 //! in full, because its work may have been done, unless it asked for a refund. Reservations exist only in this process. If it
 //! crashes, their units stay outstanding in the ledger, like all other units that it held.
 
+use crate::base::planted;
 use crate::principal::credential::HashKeys;
 use crate::principal::{Caller, Charge, Permits, Reserved, Unleased};
 use std::collections::{BTreeMap, BTreeSet};
@@ -381,10 +382,13 @@ impl Reservations {
             let Some(open) = table.remove(number) else {
                 unreachable!("both tables have the same reservations");
             };
-            let used = match open.refund_on_expiry {
+            let mut used = match open.refund_on_expiry {
                 true => Charge::default(),
                 false => open.held.priced.full,
             };
+            planted!(expired_reservation_given_back, {
+                used = Charge::default();
+            });
             let permits = self.end(&table, open.held, &used);
             table.overrun += permits.count();
             // Waiting requests retry by themselves.

@@ -75,6 +75,7 @@ pub(crate) enum Obstacle {
 }
 
 /// Lets tasks that wait for one source's budget form a queue.
+// OUTSIDE THE SHELL: this is a fair lock that needs no runtime.
 pub(crate) type Turn = Arc<tokio::sync::Mutex<()>>;
 
 #[derive(Default)]

@@ -1,19 +1,25 @@
-//! Keeps the estimates of what is left of each limit current, for `remaining` and for peeks.
+//! [`EstimateQuestions`]: keeps the estimates of what is left of each limit current, for `remaining` and
+//! for peeks.
 //!
 //! The edge asks an account's issuer with a check that waits for a rate or a permit, and before a
 //! peek. Once a second it asks about the limits of its busy callers, and about those of which it holds
 //! something that the issuer cannot see, because each question tells the issuer what the other edges
 //! need to know. The other limits whose estimate was shown take turns.
 
-use super::nodes::Stream;
-use super::wait::{DriverReply, Wake, reply};
-use super::{Driver, Mono};
+use super::callers::Registry;
+use super::interface::Replies;
+use super::leases::Leases;
+use super::links::Links;
+use super::rates::Rates;
+use super::reports::Reports;
+use super::{DriverReply, Output, Wake};
 use crate::cache::touched::Group;
 use crate::cells::share::ShareCell;
 use crate::principal::Caller;
 use std::collections::{BTreeMap, BTreeSet};
-use tollgate_core::base::ids::{Boot, NodeId, Rev, Revision, Seq, Slot, Units};
+use tollgate_core::base::ids::{Boot, NodeId, Rev, Slot};
 use tollgate_core::base::tagged::Tagged;
+use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::estimates::{
     ESTIMATE_ASKS_MAX, ESTIMATE_INTERVAL_MS, Estimate, EstimateAsk, EstimateAsks, Estimates,
@@ -50,11 +56,12 @@ pub(super) struct EstimateQuestions {
     touched: [BTreeSet<Group>; 2],
     refreshed_at: Mono,
     permits_asked_at: Mono,
+    replies: Replies,
 }
 
 impl EstimateQuestions {
     /// Asks about an account with the driver's next output.
-    pub(super) fn want(&mut self, account: &AccountId) {
+    fn want(&mut self, account: &AccountId) {
         if self.wanted.len() < WANTED_MAX {
             self.wanted.insert(account.clone());
         }
@@ -78,175 +85,151 @@ impl EstimateQuestions {
             self.want(account);
         }
     }
-}
 
-impl Driver {
     /// Asks about all accounts of a caller, and replies once the answers are in the cells.
-    pub(super) fn refresh_estimates(&mut self, caller: &Caller, wake: Wake) {
-        let questions = &mut self.estimates;
-        if questions.unsent.len() + questions.waiting.len() < WAITING_MAX {
+    pub(super) fn refresh(&mut self, caller: &Caller, wake: Wake) {
+        if self.unsent.len() + self.waiting.len() < WAITING_MAX {
             for account in &caller.accounts {
-                questions.want(&account.id);
+                self.want(&account.id);
             }
-            questions.unsent.push((caller.slot(), wake));
+            self.unsent.push((caller.slot(), wake));
         }
     }
 
     /// Asks about a rate or permits for which a check is about to wait. An application that never
     /// reads the estimate causes only the first question.
-    pub(super) fn estimate_for_check(&mut self, account: &AccountId) {
-        let cell = self.rates.sharer.cell(account);
+    pub(super) fn want_for_check(&mut self, account: &AccountId, rates: &Rates) {
+        let cell = rates.sharer().cell(account);
         if cell.is_some_and(|cell| cell.is_shown() || !cell.has_estimate()) {
-            self.estimates.want(account);
+            self.want(account);
         }
     }
 
     /// Asks about the accounts that are due. This continues at an edge without checks, because its
     /// callers may be using their limits at other edges.
-    pub(super) fn ask_for_estimates(&mut self, now: Mono) {
-        let questions = &mut self.estimates;
-        questions.waiting.retain(|(.., wake)| !wake.is_closed());
-        questions.unsent.retain(|(_, wake)| !wake.is_closed());
-        if now.since_ms(questions.refreshed_at) < ESTIMATE_INTERVAL_MS {
+    ///
+    /// `held` gives the accounts of which running requests hold units or permits. Its argument is
+    /// true if every shown account has its turn each second anyway.
+    pub(super) fn want_due(
+        &mut self,
+        now: Mono,
+        cells: (&Leases, &Rates),
+        registry: &Registry,
+        held: impl FnOnce(bool) -> Vec<AccountId>,
+    ) {
+        self.waiting.retain(|(.., wake)| !wake.is_canceled());
+        self.unsent.retain(|(_, wake)| !wake.is_canceled());
+        if now.since_ms(self.refreshed_at) < ESTIMATE_INTERVAL_MS {
             return;
         }
-        questions.refreshed_at = now;
-        let due = [self.next_turn(), self.held_accounts(), self.busy_accounts()];
-        for account in due.iter().flatten() {
-            self.estimates.want(account);
-        }
-    }
-
-    /// True if the estimate of an account is shown, or the issuer must be told about its cell.
-    fn is_refreshed(&self, account: &AccountId) -> bool {
-        match self.lessee.cell(account) {
-            Some(cell) => cell.is_shown(),
-            None => (self.rates.sharer.cell(account))
-                .is_some_and(|cell| cell.is_shown() || cell.is_in_use()),
+        self.refreshed_at = now;
+        let turn = self.next_turn(cells);
+        let mut held = held(self.shown.len() <= TURNS_MAX);
+        held.truncate(REFRESHED_MAX);
+        for account in [turn, held, self.busy_accounts(cells, registry)]
+            .iter()
+            .flatten()
+        {
+            self.want(account);
         }
     }
 
     /// The accounts whose turn it is.
-    fn next_turn(&mut self) -> Vec<AccountId> {
-        let questions = &mut self.estimates;
-        if questions.refreshed >= questions.shown.len() {
-            questions.refreshed = 0;
-            if std::mem::take(&mut questions.is_outdated) {
-                let quotas = self.lessee.cells();
+    fn next_turn(&mut self, (leases, rates): (&Leases, &Rates)) -> Vec<AccountId> {
+        if self.refreshed >= self.shown.len() {
+            self.refreshed = 0;
+            if std::mem::take(&mut self.is_outdated) {
+                let quotas = leases.lessee().cells();
                 let quotas = quotas.filter(|(_, cell)| cell.is_shown() || cell.reserved() > 0);
-                let shares = self.rates.sharer.cells();
+                let shares = rates.sharer().cells();
                 let shares = shares.filter(|(_, cell)| cell.is_shown() || cell.is_in_use());
-                questions.shown = (quotas.map(|(account, _)| account.clone()))
+                self.shown = (quotas.map(|(account, _)| account.clone()))
                     .chain(shares.map(|(account, _)| account.clone()))
                     .collect();
             }
         }
-        let turn = questions.shown.iter().skip(questions.refreshed);
+        let turn = self.shown.iter().skip(self.refreshed);
         let turn: Vec<_> = turn.take(TURNS_MAX).cloned().collect();
-        questions.refreshed += turn.len();
+        self.refreshed += turn.len();
         turn
     }
 
-    /// The accounts of which running requests hold units or permits, unless every account has its turn
-    /// each second anyway.
-    fn held_accounts(&self) -> Vec<AccountId> {
-        let found;
-        let active = match self.passes.active() {
-            Some(active) => active,
-            None if self.estimates.shown.len() <= TURNS_MAX => return Vec::new(),
-            None if self.cache.reservations.count() == 0 && self.rates.is_still() => {
-                return Vec::new();
-            }
-            None => {
-                found = self.find_active();
-                &found
-            }
-        };
-        let quotas = active.quotas.iter().filter(|account| {
-            let cell = self.lessee.cell(account);
-            cell.is_some_and(|cell| cell.reserved() > 0)
-        });
-        let permits = active.shares.iter().filter(|account| {
-            let cell = self.rates.sharer.cell(account);
-            cell.is_some_and(|cell| cell.is_of_permits() && cell.is_in_use())
-        });
-        quotas.chain(permits).take(REFRESHED_MAX).cloned().collect()
-    }
-
-    /// The accounts of the callers that have called in each of the last two seconds.
-    fn busy_accounts(&mut self) -> Vec<AccountId> {
-        let touched = &mut self.estimates.touched;
+    /// The accounts of the callers that have called in each of the last two seconds, if their estimate
+    /// is shown or the issuer must be told about their cell.
+    fn busy_accounts(
+        &mut self,
+        (leases, rates): (&Leases, &Rates),
+        registry: &Registry,
+    ) -> Vec<AccountId> {
+        let touched = &mut self.touched;
         let busy: Vec<Group> = touched[0].intersection(&touched[1]).copied().collect();
         *touched = [BTreeSet::new(), std::mem::take(&mut touched[0])];
-        let callers = busy
-            .iter()
-            .flat_map(|group| self.registry.callers_of(*group));
+        let callers = busy.iter().flat_map(|group| registry.callers_of(*group));
         let accounts = callers
             .flat_map(|caller| &caller.accounts)
             .map(|account| &account.id);
-        let refreshed = accounts.filter(|account| self.is_refreshed(account));
+        let refreshed = accounts.filter(|account| match leases.lessee().cell(account) {
+            Some(cell) => cell.is_shown(),
+            None => {
+                (rates.sharer().cell(account)).is_some_and(|it| it.is_shown() || it.is_in_use())
+            }
+        });
         refreshed.take(REFRESHED_MAX).cloned().collect()
     }
 
-    /// Sends the questions. Call this before the sharer's output is sent, so that a check that waits
-    /// for the issuer gets its estimate before its answer.
-    pub(super) fn pump_estimates(&mut self, now: Mono, boot: Boot) {
-        if now.since_ms(self.estimates.permits_asked_at) >= PERMITS_INTERVAL_MS {
-            self.estimates.permits_asked_at = now;
-            for account in self.rates.awaited_permits() {
-                self.estimates.want(account);
-            }
+    /// Sends the questions.
+    pub(super) fn pump(
+        &mut self,
+        now: Mono,
+        boot: Boot,
+        (leases, rates): (&mut Leases, &Rates),
+        links: &mut Links,
+    ) {
+        if now.since_ms(self.permits_asked_at) >= PERMITS_INTERVAL_MS {
+            self.permits_asked_at = now;
+            rates.awaited_permits().for_each(|it| self.want(it));
         }
+        leases.take_doubtful().iter().for_each(|it| self.want(it));
         let mut by_node = BTreeMap::<NodeId, Vec<EstimateAsk>>::new();
-        for account in std::mem::take(&mut self.estimates.wanted) {
-            let issuer = self.issuer(account.slot());
-            let issuer = issuer.filter(|node| self.nodes.protocol(*node) >= Some(EDGE_PROTOCOL_2));
-            if let Some((node, ask)) = issuer.zip(self.estimate_ask(account)) {
+        for account in std::mem::take(&mut self.wanted) {
+            let issuer = leases.issuer(account.slot());
+            let issuer = issuer.filter(|node| links.protocol(*node) >= Some(EDGE_PROTOCOL_2));
+            if let Some((node, ask)) = issuer.zip(question(account, leases, rates)) {
                 by_node.entry(node).or_default().push(ask);
             }
         }
         let mut sent = BTreeMap::new();
         for (node, asks) in by_node {
             for asks in asks.chunks(ESTIMATE_ASKS_MAX) {
-                self.estimates.last_number += 1;
-                let (number, asks) = (self.estimates.last_number, asks.to_vec());
-                let message = EdgeMessage::Estimates(Tagged(EstimateAsks { boot, number, asks }));
-                if self.nodes.send(node, Stream::Lease, message) {
-                    sent.insert(node, number);
-                }
+                self.last_number += 1;
+                let (number, asks) = (self.last_number, asks.to_vec());
+                links.send(
+                    node,
+                    EdgeMessage::Estimates(Tagged(EstimateAsks { boot, number, asks })),
+                );
+                sent.insert(node, number);
             }
         }
         // A peek whose question was not sent is dropped, which tells it that no answer will come.
-        for (slot, wake) in std::mem::take(&mut self.estimates.unsent) {
-            if let Some((node, number)) = self.issuer(slot).and_then(|to| sent.get_key_value(&to)) {
-                self.estimates.waiting.push((*node, *number, wake));
+        for (slot, wake) in std::mem::take(&mut self.unsent) {
+            if let Some((node, number)) = leases.issuer(slot).and_then(|to| sent.get_key_value(&to))
+            {
+                self.waiting.push((*node, *number, wake));
             }
         }
     }
 
-    fn estimate_ask(&self, account: AccountId) -> Option<EstimateAsk> {
-        let sharer = &self.rates.sharer;
-        let (units, share) = match sharer.cell(&account) {
-            Some(cell) => (cell.own_units(), sharer.share_rev(&account)?),
-            None => (self.lessee.cell(&account)?.reserved(), Rev(0)),
-        };
-        Some(EstimateAsk {
-            account,
-            units,
-            share,
-        })
-    }
-
     /// Stores an issuer's estimates, and wakes the peeks that asked for them.
-    pub(super) fn handle_estimates(&mut self, now: Mono, from: NodeId, answer: &Estimates) {
-        if self.session.boot() != Some(answer.boot) {
-            return;
-        }
-        // The estimates include the grants that arrived before them, so those are counted first.
-        self.pump_estimates(now, answer.boot);
-        self.pump_rates(now);
+    pub(super) fn handle_answer(
+        &mut self,
+        now: Mono,
+        from: NodeId,
+        answer: &Estimates,
+        (leases, rates): (&mut Leases, &Rates),
+        reports: &Reports,
+    ) {
         for (account, estimate) in &answer.estimates {
-            match (*estimate, self.rates.sharer.cell(account)) {
+            match (*estimate, rates.sharer().cell(account)) {
                 (Estimate::Rate { parts }, Some(cell)) => cell.tell_rest(now, parts),
                 (Estimate::Permits { in_use }, Some(cell)) => cell.tell_in_use(now, in_use),
                 (
@@ -258,8 +241,14 @@ impl Driver {
                     _,
                 ) => {
                     let last_report = Some(answer.last_report);
-                    self.tell_remaining(account, remaining, answer.revision, last_report);
-                    if let Some(cell) = self.lessee.cell(account) {
+                    leases.tell_remaining(
+                        account,
+                        remaining,
+                        answer.revision,
+                        last_report,
+                        reports,
+                    );
+                    if let Some(cell) = leases.lessee().cell(account) {
                         cell.tell_elsewhere(unleased, reserved);
                     }
                 }
@@ -268,47 +257,25 @@ impl Driver {
         }
         let is_answered =
             |(node, number, _): &mut (NodeId, u64, Wake)| *node == from && *number <= answer.number;
-        for (.., wake) in self.estimates.waiting.extract_if(.., is_answered) {
-            reply(wake, DriverReply::LookAgain);
+        for (.., wake) in self.waiting.extract_if(.., is_answered) {
+            self.replies.push(wake, DriverReply::LookAgain);
         }
     }
 
-    /// Updates the estimate of a quota from what its issuer's replica says is `remaining`.
-    ///
-    /// That figure lacks this edge's latest usage. If it is known to include the reports up to
-    /// `last_report`, the result is exact. The answer to a lease does not say which reports it
-    /// includes, so it raises the estimate only after a change to the catalog.
-    pub(super) fn tell_remaining(
-        &mut self,
-        account: &AccountId,
-        remaining: Units,
-        revision: Revision,
-        last_report: Option<Seq>,
-    ) {
-        let (Some(cell), Some(reporter)) = (self.lessee.cell(account), &self.reports.reporter)
-        else {
-            return;
-        };
-        // The cell counts all its usage, so what it has passed to the reporter is added back.
-        let total = remaining.saturating_add(cell.reported());
-        let after = |seq| Some(total.saturating_sub(reporter.leased_after(account, seq)?));
-        let lowest = total.saturating_sub(reporter.unsettled(account));
-        let highest = after(reporter.last_seq()).unwrap_or(total);
-        let spent_at = match (last_report.and_then(after), cell.spent_at()) {
-            (_, Some((_, known))) if revision.index < known => return,
-            (Some(exact), _) => exact,
-            (None, None) => lowest,
-            (None, Some((units, known))) if revision.index > known => {
-                units.max(lowest).min(highest)
-            }
-            (None, Some((units, _))) => {
-                if lowest > units && last_report.is_none() {
-                    // Either the replica is behind, or another account has returned credits.
-                    self.estimates.want(account);
-                }
-                units.min(highest)
-            }
-        };
-        cell.set_spent_at(spent_at, revision.index);
+    pub(super) fn poll_reply(&mut self) -> Option<Output> {
+        self.replies.poll()
     }
+}
+
+/// The question about an account, which also tells the issuer what this edge has of it.
+fn question(account: AccountId, leases: &Leases, rates: &Rates) -> Option<EstimateAsk> {
+    let (units, share) = match rates.sharer().cell(&account) {
+        Some(cell) => (cell.own_units(), rates.sharer().share_rev(&account)?),
+        None => (leases.lessee().cell(&account)?.reserved(), Rev(0)),
+    };
+    Some(EstimateAsk {
+        account,
+        units,
+        share,
+    })
 }

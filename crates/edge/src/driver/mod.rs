@@ -1,735 +1,683 @@
-//! [`Driver`]: the one task that supplies an edge with callers and units, and reports its usage.
+//! [`Driver`]: the state machine that supplies an edge with callers and units, and reports its usage.
 //!
-//! Its inputs are requests from checks ([`DriverRequest`]), events from nodes ([`Event`]) and time.
-//! It fills the [`PrincipalCache`] and the cells, sends messages, writes the journal and wakes
-//! waiting checks. The state machines of `tollgate-core` make the decisions about units.
+//! It has the interface of the core. Inputs come through `handle_*`, and after them
+//! [`Driver::poll_output`] is called until it returns `None`. The driver does no I/O and is told the
+//! time, so the shell can run it on tokio and the simulator in virtual time.
 //!
-//! * Nodes: `link`, `nodes`, `members`, `cluster`, `answers`, `freshness` and `silence`.
-//! * Callers: `guesses`, `resolve`, `registry`, `subjects`, `idle` and `windows`. Routes: `routes`.
-//! * Seats: `seats` and `seat_questions`.
-//! * Units: `wait` and `rates`. What is left of them: `estimates`.
-//! * Usage: `session`, `schedule`, `pass`, `reports`, `journal` and `closing`.
-//! * Monitoring: `check_totals`.
+//! This file only passes inputs to the parts. Each part keeps its state to itself.
+//!
+//! | part | job |
+//! |---|---|
+//! | [`Links`] | Knows the nodes and the cluster, and queues messages. |
+//! | [`Keepalives`] | Keeps in touch with the nodes, and detects silent issuers. |
+//! | [`CatalogView`] | Tracks the catalog's revision, its routes and ledger time. |
+//! | [`Session`] | Opens and resumes the session. |
+//! | [`Callers`] | Looks up credentials, and adds callers to the cache and removes them. |
+//! | [`Leases`] | Leases the units of quotas. |
+//! | [`Rates`] | Gets shares of rates and concurrency limits. |
+//! | [`Seats`] | Claims and renews seats. |
+//! | [`EstimateQuestions`] | Asks what is left of limits. |
+//! | [`Passes`] | Collects usage from the cells and measures demand. |
+//! | [`Reports`] | Journals usage and reports it. |
+//! | [`Closing`] | Orders the steps of a graceful shutdown. |
 
-mod answers;
-mod check_totals;
+mod callers;
+mod catalog;
 mod closing;
-mod cluster;
 mod estimates;
-mod freshness;
-mod guesses;
-mod idle;
+mod interface;
 pub(crate) mod journal;
-pub(crate) mod link;
-mod members;
-mod nodes;
-mod pass;
+mod keepalives;
+mod leases;
+mod links;
+mod passes;
 mod rates;
-mod registry;
-mod repayments;
 mod reports;
-mod resolve;
-mod routes;
-mod schedule;
-mod seat_questions;
 mod seats;
 mod session;
-mod silence;
-mod subjects;
 #[cfg(test)]
 pub(crate) mod testing;
-mod wait;
-mod windows;
 
-pub(crate) use members::addresses;
-pub(crate) use resolve::Asker;
-pub(crate) use seat_questions::Seating;
-pub(crate) use wait::{ANSWERS_MS, DriverReply, Wake};
+pub(crate) use callers::Asker;
+pub(crate) use interface::{ANSWERS_MS, Addresses, DriverReply, DriverRequest, Output, Wake};
+pub use interface::{Arrival, LinkEvent, LinkOutput};
+pub(crate) use links::hello;
+pub(crate) use seats::Seating;
 
 use crate::api::config::EdgeConfig;
 use crate::api::status::{Left, Status, TrafficCounts};
-use crate::base::clock;
-use crate::cache::{DENIALS_MAX, PrincipalCache};
-use crate::cells::quota::EdgeCell;
-use crate::driver::journal::Journal;
-use crate::driver::link::{Addresses, Event};
-use crate::principal::credential::{Hash, Presented};
-use crate::principal::{Caller, Plans, Wants};
-use check_totals::ToldChecks;
-use closing::Closing;
-use cluster::Cluster;
+use crate::cache::PrincipalCache;
+use callers::{Callers, Context};
+use catalog::CatalogView;
+use closing::{Closing, ClosingStep};
 use estimates::EstimateQuestions;
-use freshness::Freshness;
-use guesses::HeldLookups;
-use idle::IdleCache;
-use nodes::{Nodes, Stream};
-use pass::Passes;
+use journal::{JournalEntry, JournalError, Kept};
+use keepalives::Keepalives;
+use leases::Leases;
+use links::Links;
+use passes::{Passes, Sources};
 use rates::Rates;
-use registry::Registry;
-use reports::{Reports, ms};
-use resolve::Resolves;
-use routes::RouteTables;
-use schedule::FlushSchedule;
+use reports::{Lost, Reports};
 use seats::Seats;
-use session::Session;
-use silence::Silence;
-use std::collections::VecDeque;
+use session::{Session, SessionNews};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
-use tollgate_core::base::ids::{AskNo, Boot, NodeId, Nonce, Units};
-use tollgate_core::base::tagged::Tagged;
-use tollgate_core::base::time::{LedgerClock, Mono};
-use tollgate_core::model::account::AccountId;
-use tollgate_core::model::subject::Named;
-use tollgate_core::protocol::command::ManyNetworks;
-use tollgate_core::protocol::message::EdgeMessage;
-use tollgate_core::protocol::seats::SeatIntent;
-use tollgate_core::protocol::version::EDGE_PROTOCOL_2;
-use tollgate_core::quota::lessee::{Lessee, LesseeCell, LesseeOutput};
-use wait::{Waiters, reply};
+use tollgate_core::base::ids::{Boot, NodeId, Revision};
+use tollgate_core::base::time::Mono;
+use tollgate_core::protocol::message::NodeMessage;
+use tollgate_core::protocol::version::CLUSTER_VERSION_3;
 
-/// The capacity of the queue of requests from checks. Further requests are dropped.
-pub(crate) const ASKS_MAX: usize = 8192;
-/// The capacity of the queue of events from nodes. Links wait when it is full.
-pub(crate) const EVENTS_MAX: usize = 1024;
-/// The most requests or events that are handled before output is sent.
-const BATCH: usize = 512;
-/// How often the driver checks its timers while something is waiting.
-const BUSY_TICK: Duration = Duration::from_millis(10);
-/// While checks wait, their need is repeated to the lessee at this interval.
-const WANT_AGAIN_MS: u64 = 50;
+/// How often the driver checks its timers while something is waiting, in ms.
+const BUSY_TICK_MS: u64 = 10;
 
-/// A request from a check or a handle to the driver.
-pub(crate) enum DriverRequest {
-    /// Find the caller of this credential.
-    Resolve(Asker),
-    /// Reactivate this caller if it is idle. No node is asked, and otherwise there is no reply.
-    Reactivate {
-        hash: Hash,
-        presented: Presented,
-        wake: Option<Wake>,
-    },
-    /// Add a principal for the user or address of a check.
-    Subject {
-        /// The hash to store it under.
-        hash: Hash,
-        /// The hash of the credential, and the user and address.
-        within: (Hash, Named),
-        cost: Units,
-        wake: Option<Wake>,
-    },
-    /// Claim a seat for a check, or find out its state.
-    Seat {
-        seating: Seating,
-        intent: SeatIntent,
-        wake: Option<Wake>,
-    },
-    /// Lease units for these accounts, whose cells had too few.
-    Want { wants: Wants, wake: Option<Wake> },
-    /// Get more of this rate or concurrency limit, whose share had too little.
-    Share {
-        account: AccountId,
-        cost: Units,
-        wake: Option<Wake>,
-    },
-    /// Permits of this account were released, and a request is waiting for one.
-    Released { account: AccountId },
-    /// A check did not use the units that this rate's issuer granted to it.
-    Unused { account: AccountId, ask: AskNo },
-    /// Ask the issuer what is left of this caller's limits.
-    Estimates { caller: Arc<Caller>, wake: Wake },
-    /// Move this caller to its next window.
-    Window { hash: Hash, wake: Option<Wake> },
-    /// Tell the cluster that a key is used from many networks.
-    ManyNetworks(ManyNetworks),
-    /// Shut down gracefully.
-    Close {
-        deadline: Duration,
-        done: oneshot::Sender<Left>,
-    },
+/// The news that the ledger knows a later boot of this edge's session.
+struct Fenced;
+
+fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl DriverRequest {
-    /// Takes the reply channel out of a request that did not fit into the queue.
-    pub(crate) fn into_wake(self) -> Option<Wake> {
-        match self {
-            Self::Resolve(Asker { wake, .. })
-            | Self::Reactivate { wake, .. }
-            | Self::Subject { wake, .. }
-            | Self::Seat { wake, .. }
-            | Self::Want { wake, .. }
-            | Self::Share { wake, .. }
-            | Self::Window { wake, .. } => wake,
-            Self::Estimates { wake, .. } => Some(wake),
-            Self::Released { .. }
-            | Self::Unused { .. }
-            | Self::ManyNetworks(_)
-            | Self::Close { .. } => None,
-        }
-    }
-}
-
-/// The state of the driver task.
+/// The state machine of an edge.
 pub(crate) struct Driver {
-    config: EdgeConfig,
     cache: Arc<PrincipalCache>,
-    asks: mpsc::Receiver<DriverRequest>,
-    events: mpsc::Receiver<Event>,
-    /// The nodes that links are kept to.
-    links: watch::Sender<Addresses>,
-    status: watch::Sender<Status>,
-    cluster: Cluster,
-    nodes: Nodes,
+    links: Links,
+    keepalives: Keepalives,
+    catalog: CatalogView,
     session: Session,
-    lessee: Lessee<EdgeCell>,
+    callers: Callers,
+    leases: Leases,
     rates: Rates,
-    estimates: EstimateQuestions,
-    reports: Reports,
-    resolves: Resolves,
-    held: HeldLookups,
-    waiters: Waiters,
-    registry: Registry,
-    plans: Plans,
-    routes: RouteTables,
     seats: Seats,
-    idle: IdleCache,
-    freshness: Freshness,
-    silence: Silence,
-    ledger_clock: LedgerClock,
-    /// The denied credentials in the cache, oldest first.
-    denials: VecDeque<Hash>,
-    traffic: TrafficCounts,
-    told_checks: ToldChecks,
-    schedule: FlushSchedule,
+    estimates: EstimateQuestions,
     passes: Passes,
-    kept_alive_at: Mono,
-    wanted_at: Mono,
+    reports: Reports,
     closing: Option<Closing>,
-}
-
-/// The arguments of [`Driver::new`].
-pub(crate) struct Inputs {
-    pub(crate) config: EdgeConfig,
-    pub(crate) cache: Arc<PrincipalCache>,
-    pub(crate) asks: mpsc::Receiver<DriverRequest>,
-    pub(crate) events: mpsc::Receiver<Event>,
-    pub(crate) links: watch::Sender<Addresses>,
-    pub(crate) status: watch::Sender<Status>,
-    pub(crate) journal: Option<Journal>,
-    /// The start number. If there is a journal, it is already on disk.
-    pub(crate) nonce: Nonce,
+    timeout: Mono,
+    /// True if an input has come since the parts were last asked for their output.
+    has_input: bool,
+    /// The status that has yet to be published, and whether the last one said that the edge is ready.
+    status: (Option<Box<Status>>, bool),
+    /// The counts of the parts that were replaced together with the cluster.
+    former_traffic: TrafficCounts,
 }
 
 impl Driver {
-    pub(crate) fn new(inputs: Inputs) -> Self {
-        let Inputs {
-            config,
-            cache,
-            asks,
-            events,
-            links,
-            status,
-            journal,
-            nonce,
-        } = inputs;
-        let kept = journal.as_ref().map(|journal| journal.kept().clone());
-        let journal_interval_ms = journal.is_some().then(|| ms(config.journal_interval));
+    /// Creates a driver. `kept` is what the journal holds, if there is one, and `seed` is a random
+    /// number from which the start numbers of sessions are derived.
+    pub(crate) fn new(
+        config: &EdgeConfig,
+        cache: Arc<PrincipalCache>,
+        kept: Option<Kept>,
+        seed: u64,
+    ) -> Self {
         Self {
-            nodes: Nodes::new(&config.nodes),
-            cluster: Cluster::new(kept.as_ref()),
-            session: Session::new(nonce, kept),
-            // 0 is a placeholder. Nothing is requested before a session is open.
-            lessee: Lessee::new(Boot(0)),
+            links: Links::new(config, kept.as_ref(), cache.clone()),
+            keepalives: Keepalives::new(ms(config.keepalive), cache.clone()),
+            catalog: CatalogView::new(cache.clone()),
+            callers: Callers::new(cache.clone()),
+            leases: Leases::new(cache.clone()),
             rates: Rates::default(),
-            estimates: EstimateQuestions::default(),
-            reports: Reports::new(journal),
-            resolves: Resolves::default(),
-            held: HeldLookups::default(),
-            waiters: Waiters::default(),
-            registry: Registry::default(),
-            plans: Plans::default(),
-            routes: RouteTables::default(),
             seats: Seats::default(),
-            idle: IdleCache::default(),
-            freshness: Freshness::default(),
-            silence: Silence::default(),
-            ledger_clock: LedgerClock::default(),
-            denials: VecDeque::new(),
-            traffic: TrafficCounts::default(),
-            told_checks: ToldChecks::default(),
-            schedule: FlushSchedule::new(journal_interval_ms),
-            passes: Passes::default(),
-            kept_alive_at: Mono(0),
-            wanted_at: Mono(0),
+            estimates: EstimateQuestions::default(),
+            passes: Passes::new(kept.is_some().then(|| ms(config.journal_interval))),
+            reports: Reports::new(config, kept.is_some()),
+            session: Session::new(seed, kept, cache.clone()),
             closing: None,
-            config,
+            timeout: Mono(0),
+            has_input: true,
+            status: (None, false),
+            former_traffic: TrafficCounts::default(),
             cache,
-            asks,
-            events,
-            links,
-            status,
         }
     }
 
-    /// The status before the driver has run.
-    pub(crate) fn first_status(config: &EdgeConfig) -> Status {
-        Status {
-            nodes: Nodes::new(&config.nodes).status(),
-            ..Status::empty(Freshness::default().acted())
-        }
-    }
-
-    /// Runs until the edge is closed or all its handles are dropped. After a close, returns the
-    /// result and the channel to send it on.
-    pub(crate) async fn run(mut self) -> Option<(oneshot::Sender<Left>, Left)> {
-        self.update_links(clock::now());
-        let mut tick = Instant::now();
-        while !self.is_over() {
-            // The choice is random, so that no input can starve the others.
-            tokio::select! {
-                event = self.events.recv() => match event {
-                    Some(event) => self.take_events(event),
-                    None => break,
-                },
-                ask = self.asks.recv() => match ask {
-                    Some(ask) => self.take_asks(ask),
-                    None => break,
-                },
-                written = self.reports.writer.finished() => self.handle_written(written),
-                () = tokio::time::sleep_until(tick) => {}
-            }
-            let is_due = Instant::now() >= tick;
-            // Read queued answers first, so that no node counts as late because of this queue.
-            if is_due && let Ok(event) = self.events.try_recv() {
-                self.take_events(event);
-            }
-            let now = clock::now();
-            if is_due {
-                self.handle_time(now);
-                let pause = Duration::from_millis(self.schedule.until_due_ms(now));
-                tick = Instant::now()
-                    + if self.is_waiting() {
-                        pause.min(BUSY_TICK)
-                    } else {
-                        pause
-                    };
-            } else if self.is_waiting() {
-                tick = tick.min(Instant::now() + BUSY_TICK);
-            }
-            self.pump(now);
-        }
-        self.cache.set_open(false);
-        self.publish(clock::now());
-        self.take_end()
-    }
-
-    fn take_events(&mut self, first: Event) {
-        let mut next = Some(first);
-        for _ in 0..BATCH {
-            let Some(event) = next else { return };
-            // The clock must be read after the message was received.
-            self.handle_event(clock::now(), event);
-            next = self.events.try_recv().ok();
-        }
-        if let Some(event) = next {
-            self.handle_event(clock::now(), event);
-        }
-    }
-
-    fn take_asks(&mut self, first: DriverRequest) {
-        let mut next = Some(first);
-        let now = clock::now();
-        for _ in 0..BATCH {
-            let Some(ask) = next else { return };
-            self.handle_ask(now, ask);
-            next = self.asks.try_recv().ok();
-        }
-        if let Some(ask) = next {
-            self.handle_ask(now, ask);
-        }
-    }
-
-    fn handle_ask(&mut self, now: Mono, ask: DriverRequest) {
+    /// Handles a request from a check or a handle.
+    pub(crate) fn handle_request(&mut self, now: Mono, request: DriverRequest) {
+        self.has_input = true;
         self.passes.note_change(now);
-        match ask {
-            DriverRequest::Close { deadline, done } => self.begin_closing(now, deadline, done),
+        match request {
             _ if self.closing.is_some() => {}
-            DriverRequest::Resolve(asker) => self.resolve(now, asker),
-            DriverRequest::Reactivate {
-                hash,
-                presented,
-                wake,
-            } => {
-                if self.reactivate(now, hash, &presented)
-                    && let Some(wake) = wake
-                {
-                    reply(wake, DriverReply::LookAgain);
-                }
-            }
-            DriverRequest::Subject {
-                hash,
-                within,
-                cost,
-                wake,
-            } => self.add_subject(now, hash, within, cost, wake),
-            DriverRequest::Seat {
-                seating,
-                intent,
-                wake,
-            } => self.ask_seat(now, seating, intent, wake),
-            DriverRequest::Want { wants, wake } => self.want(now, wants, wake),
+            DriverRequest::Want { wants, wake } => self.leases.want(now, wants, wake, &self.links),
             DriverRequest::Share {
                 account,
                 cost,
                 wake,
             } => {
                 if wake.is_some() {
-                    self.estimate_for_check(&account);
+                    self.estimates.want_for_check(&account, &self.rates);
                 }
                 self.rates.ask(now, &account, cost, wake);
             }
-            DriverRequest::Estimates { caller, wake } => self.refresh_estimates(&caller, wake),
             DriverRequest::Released { account } => self.rates.handle_released(&account),
-            DriverRequest::Unused { account, ask } => {
-                self.rates.sharer.handle_unused(&account, ask);
+            DriverRequest::Unused { account, ask } => self.rates.handle_unused(&account, ask),
+            DriverRequest::Resolve(asker) => {
+                self.with_callers(now, |callers, cx| callers.resolve(cx, asker));
             }
-            DriverRequest::ManyNetworks(report) => self.report_many_networks(&report),
+            DriverRequest::Reactivate {
+                hash,
+                presented,
+                wake,
+            } => self.with_callers(now, |callers, cx| {
+                callers.reactivate_for(cx, hash, &presented, wake);
+            }),
+            DriverRequest::Subject {
+                hash,
+                within,
+                cost,
+                wake,
+            } => self.with_callers(now, |callers, cx| {
+                callers.add_subject(cx, hash, within, cost, wake);
+            }),
             DriverRequest::Window { hash, wake } => {
-                self.tell_ledger_time(now);
-                self.roll(now, hash);
-                if let Some(wake) = wake {
-                    reply(wake, DriverReply::LookAgain);
+                self.catalog.tell_ledger_time(now);
+                self.with_callers(now, |callers, cx| callers.roll_for(cx, hash, wake));
+            }
+            DriverRequest::Seat {
+                seating,
+                intent,
+                wake,
+            } => (self.seats).ask(&self.cache.seats, now, seating, intent, wake),
+            DriverRequest::Estimates { caller, wake } => self.estimates.refresh(&caller, wake),
+            DriverRequest::ManyNetworks(report) => {
+                if self.session.boot().is_some() {
+                    self.links.report_many_networks(&report);
+                }
+            }
+            DriverRequest::Close { deadline, done } => {
+                self.cache.set_open(false);
+                self.callers.drop_held_lookups();
+                self.closing = Some(Closing::new(now.plus_ms(ms(deadline)), done));
+            }
+        }
+    }
+
+    /// Handles an event on a connection. `now` must have been read after the event happened.
+    pub(crate) fn handle_event(&mut self, now: Mono, event: LinkEvent) {
+        self.has_input = true;
+        match event {
+            LinkEvent::Up(arrival) => {
+                let is_stopping = self.closing.is_some() || self.session.is_over();
+                let node = arrival.node;
+                if self.links.handle_arrival(now, arrival, is_stopping) {
+                    self.greet(now, node);
+                }
+            }
+            LinkEvent::Down(node, reason) => self.links.handle_down(node, reason),
+            LinkEvent::Message(node, message) => {
+                // Late messages from a node that is already down are ignored.
+                if let Some(boot) = self.links.boot(node) {
+                    self.handle_message(now, (node, boot), message);
                 }
             }
         }
+        self.follow_links(now);
     }
 
-    /// Sends the report to every node that knows the message. No node answers it, and any single one
-    /// may be cut off from the leader.
-    fn report_many_networks(&mut self, report: &ManyNetworks) {
+    /// Handles the end of a write to the journal.
+    pub(crate) fn handle_written(&mut self, result: Result<(), JournalError>) {
+        self.has_input = true;
+        match result {
+            Ok(()) => self.reports.handle_written(),
+            Err(error) => self.session.fail(format!(
+                "{error}. Usage can no longer be saved, so all checks are refused. The next \
+                 start reports what was already written"
+            )),
+        }
+    }
+
+    /// Counts a message that was dropped because the queue of its connection was full.
+    pub(crate) fn handle_dropped(&mut self) {
+        self.former_traffic.dropped += 1;
+    }
+
+    /// Does the periodic work, if the time of [`Driver::poll_timeout`] has come.
+    pub(crate) fn handle_timeout(&mut self, now: Mono) {
+        if now < self.timeout {
+            return;
+        }
+        (self.timeout, self.has_input) = (Mono(u64::MAX), true);
+        self.catalog.tell_ledger_time(now);
+        self.with_callers(now, Callers::roll_due);
+        self.leases.repeat_wants(now, &self.links);
+        if now >= self.passes.due_at() {
+            self.make_pass(now);
+        }
+        if let Some(boot) = self.session.boot().filter(|_| self.keepalives.is_due(now)) {
+            self.keep_alive(now, boot);
+        }
+    }
+
+    /// Returns the next thing to do. `now` should be read after the inputs were handled, because the
+    /// driver measures with it how long they took.
+    pub(crate) fn poll_output(&mut self, now: Mono) -> Option<Output> {
+        if std::mem::take(&mut self.has_input) {
+            self.pump(now);
+        }
+        (self.links.poll().map(Output::Link))
+            .or_else(|| self.leases.poll_reply())
+            .or_else(|| self.callers.poll_reply())
+            .or_else(|| self.rates.poll_reply())
+            .or_else(|| self.seats.poll_reply())
+            .or_else(|| self.estimates.poll_reply())
+            .or_else(|| self.reports.poll_write())
+            .or_else(|| self.status.0.take().map(Output::Status))
+            .or_else(|| self.closing.as_mut()?.poll_stopped())
+    }
+
+    /// Returns an output about the connections that is ready, without asking the parts for more. Call
+    /// this after each event if several are handled before [`Driver::poll_output`].
+    pub(crate) fn poll_link_output(&mut self) -> Option<LinkOutput> {
+        self.links.poll()
+    }
+
+    /// When [`Driver::handle_timeout`] is due. Call this after [`Driver::poll_output`] has returned
+    /// `None`.
+    pub(crate) fn poll_timeout(&self) -> Mono {
+        self.timeout
+    }
+
+    fn handle_message(&mut self, now: Mono, from: (NodeId, Boot), message: NodeMessage) {
+        let node = from.0;
+        let is_routine = matches!(
+            message,
+            NodeMessage::Keepalive { .. } | NodeMessage::Standing(_) | NodeMessage::Estimates(_)
+        );
+        if !is_routine {
+            self.passes.note_change(now);
+        }
+        match message {
+            NodeMessage::Lease(answer) => {
+                (self.leases).handle_answer(now, from, &answer, (&self.links, &self.reports));
+            }
+            NodeMessage::Recall(recall) => {
+                self.leases.handle_recall(now, from, &recall, &self.reports);
+            }
+            NodeMessage::Resolve(answer) => {
+                self.hear(node, answer.revision);
+                self.with_callers(now, |callers, cx| callers.handle_answer(cx, from, answer));
+            }
+            NodeMessage::Standing(standing) => self.rates.handle_standing(now, from, &standing),
+            NodeMessage::Shares(shares) => self.rates.handle_shares(now, from, &shares),
+            NodeMessage::Seats(answers) => {
+                self.hear(node, answers.revision);
+                let known = self.catalog.known();
+                (self.seats).handle_answers(&self.cache.seats, now, &answers, known);
+            }
+            NodeMessage::Estimates(answer) => {
+                if self.session.boot() == Some(answer.boot) {
+                    // The estimates include the grants that arrived before them, so those count first.
+                    self.pump_rates(now, answer.boot);
+                    let cells = (&mut self.leases, &self.rates);
+                    (self.estimates).handle_answer(now, node, &answer, cells, &self.reports);
+                }
+            }
+            NodeMessage::Routes { index, routes } => {
+                self.leases.handle_routes(now, &routes);
+                self.rates.handle_routes(now, index, &routes);
+                self.links.set_issuers(self.leases.issuers_of_slots());
+                self.keepalives.tell_silence(&self.leases);
+            }
+            NodeMessage::Keepalive {
+                sent_mark,
+                received_mark,
+                confirmed_age_ms,
+                revision,
+                time,
+                ..
+            } => {
+                self.catalog.hear_time(now, time);
+                self.hear(node, revision);
+                (self.keepalives).handle_answer(node, confirmed_age_ms, &self.leases);
+                let marks = [sent_mark, received_mark].map(Mono);
+                (self.catalog).handle_confirmation(now, from, marks, confirmed_age_ms, revision);
+            }
+            NodeMessage::Push { revision } => self.hear(node, revision),
+            NodeMessage::Changes {
+                revision,
+                customers,
+            } => {
+                if self.catalog.begin_refresh(revision) {
+                    self.leases.handle_revision(self.catalog.known());
+                    self.callers.refresh(customers.as_deref());
+                    self.seats.refresh(&self.cache.seats, customers.as_deref());
+                }
+            }
+            NodeMessage::ApiRoutes(part) => {
+                self.hear(node, part.revision);
+                self.catalog.handle_api_routes(node, part.0);
+            }
+            NodeMessage::Credentials(accepted) => self.cache.set_accepted(accepted.0),
+            NodeMessage::Cluster(info) => self.links.handle_cluster_info(now, info.0),
+            NodeMessage::Session(reply) => {
+                let incarnation = self.links.incarnation();
+                match (self.session).handle_reply(now, &reply, incarnation, &mut self.reports) {
+                    Some(SessionNews::Opened(boot)) => self.begin_boot(now, boot),
+                    // The next handshake finds out which cluster this is.
+                    Some(SessionNews::OtherIncarnation) => {
+                        (self.links).disconnect_all("the cluster has a new incarnation");
+                    }
+                    None => {}
+                }
+            }
+            NodeMessage::Report(answer) => {
+                let lost = self.reports.handle_answer(&answer);
+                self.handle_lost(lost);
+            }
+            NodeMessage::Closed(answer) => {
+                let closing = self.closing.as_mut();
+                let lost = closing.and_then(|it| it.handle_answer(&answer, &mut self.reports));
+                self.handle_lost(lost);
+            }
+            NodeMessage::Unavailable(reason) => {
+                tracing::debug!(%node, %reason, "a node cannot serve a request; trying another one");
+                self.reports.handle_unable(now, node);
+                self.session.handle_unable(now, node);
+                self.catalog.handle_unable(now, node);
+            }
+            // The handshake has handled the first `Hello`.
+            NodeMessage::Hello(_) => {}
+        }
+    }
+
+    /// Lets the callers do something with the other parts that they need.
+    fn with_callers<R>(
+        &mut self,
+        now: Mono,
+        with: impl FnOnce(&mut Callers, &mut Context<'_>) -> R,
+    ) -> R {
+        let mut context = Context {
+            now,
+            leases: &mut self.leases,
+            rates: &mut self.rates,
+            links: &mut self.links,
+            catalog: &self.catalog,
+            reports: &self.reports,
+        };
+        with(&mut self.callers, &mut context)
+    }
+
+    /// Lets the passes read the cells. Usage gets a date only from cluster version 3 on, so that the
+    /// previous release can read the journal until then.
+    fn with_passes<R>(
+        &mut self,
+        now: Mono,
+        with: impl FnOnce(&mut Passes, &mut Sources<'_>) -> R,
+    ) -> R {
+        let is_dated = self.links.cluster_version() >= CLUSTER_VERSION_3;
+        let mut sources = Sources {
+            now,
+            date: self.catalog.date(now).filter(|_| is_dated),
+            cache: &self.cache,
+            callers: &mut self.callers,
+            leases: &mut self.leases,
+            rates: &mut self.rates,
+            estimates: &mut self.estimates,
+            reports: &mut self.reports,
+        };
+        with(&mut self.passes, &mut sources)
+    }
+
+    /// Notes a revision of the catalog that a node has named.
+    fn hear(&mut self, node: NodeId, revision: Revision) {
+        if self.catalog.hear(node, revision) {
+            self.leases.handle_revision(revision);
+        }
+    }
+
+    /// Starts to use a connection that was accepted.
+    fn greet(&mut self, now: Mono, node: NodeId) {
+        self.reports.handle_up(node);
+        if let Some(boot) = self.session.boot() {
+            self.links.name_boot(node, boot);
+            (self.links).keep_alive(now, node, boot, self.catalog.acted());
+        }
+    }
+
+    /// Sends what lost nodes have not answered to others, and journals what is new about the cluster.
+    fn follow_links(&mut self, now: Mono) {
+        while let Some(node) = self.links.poll_lost() {
+            self.callers.handle_down(now, node);
+            self.reports.handle_down(now, node);
+            self.session.handle_unable(now, node);
+            self.catalog.handle_unable(now, node);
+        }
+        if let Some(cluster) = self.links.poll_unsaved() {
+            self.reports.append(JournalEntry::Cluster(cluster));
+        }
+    }
+
+    /// Starts to work under the boot that the ledger has given to the session.
+    fn begin_boot(&mut self, now: Mono, boot: Boot) {
+        self.leases.handle_new_boot(now, boot);
+        self.rates.handle_new_boot(now, boot);
+        if self.closing.is_none() {
+            self.cache.set_open(true);
+        }
+        for node in self.links.connected() {
+            self.links.name_boot(node, boot);
+        }
+        self.keep_alive(now, boot);
+    }
+
+    fn keep_alive(&mut self, now: Mono, boot: Boot) {
+        self.keepalives.begin_round(now, &self.leases);
+        for node in self.links.connected() {
+            (self.links).keep_alive(now, node, boot, self.catalog.acted());
+        }
+    }
+
+    fn handle_lost(&mut self, lost: Option<Lost>) {
+        match lost {
+            Some(Lost::Boot) => self.handle_fenced(),
+            Some(Lost::Session(why)) => self.session.handle_lost(why, &mut self.reports),
+            None => {}
+        }
+    }
+
+    fn handle_fenced(&mut self) {
         if self.session.boot().is_none() {
             return;
         }
-        for node in self.nodes.speaking(EDGE_PROTOCOL_2).collect::<Vec<_>>() {
-            let message = EdgeMessage::ManyNetworks(Tagged(report.clone()));
-            self.nodes.send(node, Stream::Lease, message);
-        }
-    }
-
-    /// Handles a check that found too few units. They may have arrived in the meantime.
-    fn want(&mut self, now: Mono, mut short: Wants, wake: Option<Wake>) {
-        self.keep_short(&mut short);
-        for (account, cost) in &short {
-            self.need(now, account, *cost);
-        }
-        if let Some(wake) = wake {
-            self.wait_or_wake(now, wake, short);
-        }
-    }
-
-    /// Removes the accounts whose cells have enough.
-    fn keep_short(&self, wants: &mut Wants) {
-        wants.retain(|(account, cost)| {
-            let cell = self.lessee.cell(account);
-            cell.is_some_and(|cell| cell.free() < *cost)
-        });
-    }
-
-    /// Lets a check wait for these accounts, unless there is none or one of them is refused.
-    fn wait_or_wake(&mut self, now: Mono, wake: Wake, short: Wants) {
-        let refused = |(account, cost): &(AccountId, Units)| {
-            let cell = self.lessee.cell(account);
-            cell.is_some_and(|cell| cell.refused(now, *cost).is_some())
-        };
-        if short.is_empty() || short.iter().any(refused) {
-            reply(wake, DriverReply::LookAgain);
-        } else {
-            self.let_wait(now, wake, short);
-        }
-    }
-
-    /// Lets a check wait for units. If too many are waiting it is told `Busy`, except during an
-    /// outage.
-    fn let_wait(&mut self, now: Mono, wake: Wake, short: Wants) {
-        if let Some(wake) = self.waiters.add(wake, short)
-            && let Some(proved) = self.freshness.fresh_at()
-            && now.since_ms(proved) < ANSWERS_MS
-        {
-            reply(wake, DriverReply::Busy);
-        }
-    }
-
-    /// Wakes the checks that can continue on an account. If `ask` is set, requests units for the
-    /// rest.
-    fn look_after(&mut self, now: Mono, account: &AccountId, ask: bool) {
-        let lessee = &self.lessee;
-        let need = self
-            .waiters
-            .look(now, account, |account| lessee.cell(account));
-        if let (Some(need), true) = (need, ask) {
-            self.need(now, account, need);
-        }
-    }
-
-    /// Requests units, except for the account of a user or address whose issuer is not connected.
-    /// No issuer would close such a lease, so it would outlive its caller, and clients can invent
-    /// any number of users. Waiting checks repeat their request later.
-    fn need(&mut self, now: Mono, account: &AccountId, need: Units) {
-        let owner = self.issuer(account.slot());
-        let is_there = owner.is_some_and(|node| self.nodes.boot(node).is_some());
-        if is_there || !account.names_a_caller() {
-            self.lessee.handle_want(now, account, need);
+        let is_returned = self.leases.is_returned() && self.reports.is_settled();
+        match &mut self.closing {
+            // The session was closed as requested, and only the answer is missing.
+            Some(closing) if closing.has_handed_in() && is_returned => {
+                closing.note_closed(&mut self.reports);
+            }
+            _ => self.session.handle_fenced(&mut self.reports),
         }
     }
 
     fn is_waiting(&self) -> bool {
-        self.lessee.is_waiting()
+        self.leases.is_waiting()
             || self.rates.is_waiting()
-            || !self.resolves.is_empty()
-            || !self.held.is_empty()
-            || !self.waiters.is_empty()
+            || self.callers.is_waiting()
             || self.seats.is_waiting()
             || self.session.is_opening()
-            || self.freshness.is_refreshing()
-            || self.registry.is_following()
+            || self.catalog.is_refreshing()
+            || self.links.is_changing()
             || self.closing.is_some()
-            || self.cluster.is_changing()
     }
 
-    /// Does the periodic work.
-    fn handle_time(&mut self, now: Mono) {
-        self.tell_ledger_time(now);
-        self.roll_due(now);
-        if now.since_ms(self.wanted_at) >= WANT_AGAIN_MS && !self.waiters.is_empty() {
-            self.wanted_at = now;
-            self.waiters.prune();
-            for account in self.waiters.accounts() {
-                self.look_after(now, &account, true);
-            }
+    /// Does the work that is due four times a second.
+    fn make_pass(&mut self, now: Mono) {
+        let is_waiting = self.is_waiting();
+        let was_full = self.with_passes(now, |passes, it| passes.pass(it, is_waiting));
+        self.with_callers(now, Callers::remove_idle);
+        self.callers.sweep(was_full);
+        if was_full {
+            self.leases.let_go(self.catalog.ledger_time(now));
         }
-        if self.schedule.is_due(now) {
-            let expired = self.cache.reservations.expire(now);
-            if expired > 0 {
-                self.passes.note_change(now);
-                tracing::warn!(
-                    expired,
-                    "reservations were not settled in time and count in full"
-                );
-            }
-            let was_full = self.pass_over_cells(now);
-            self.ask_for_estimates(now);
-            self.forget_idle(now);
-            self.deactivate_idle(now);
-            match was_full {
-                true => self.let_go(now),
-                false => self.cache.sweep(),
-            }
-            self.update_links(now);
-            self.tell_checks(now);
-            self.publish(now);
-            if self.schedule.handle_pass(now, clock::now()) {
-                self.reports.checkpoint_due(now);
-            }
-        }
-        if now.since_ms(self.kept_alive_at) >= ms(self.config.keepalive) {
-            self.keep_alive(now);
-        }
+        self.links.update(now);
+        self.follow_links(now);
+        self.publish(now);
     }
 
-    /// Sends all pending output.
+    /// Ends all reservations and collects all usage, once no check can add to it.
+    fn collect_last_usage(&mut self, now: Mono) {
+        self.cache.reservations.expire(Mono(u64::MAX));
+        self.with_passes(now, |passes, sources| passes.collect_all(sources));
+    }
+
+    /// Lets every part do what the inputs have made possible.
     fn pump(&mut self, now: Mono) {
-        self.pump_cluster(now);
-        self.pump_session(now);
-        self.follow_credentials(now);
+        if let Some(began) = self.passes.end_pass(now) {
+            self.reports.checkpoint_due(began);
+        }
+        let is_stopping = self.closing.is_some() || self.session.is_over();
+        if let Some(arrival) = self.links.poll_successor(is_stopping) {
+            self.move_to_cluster(now, arrival);
+        }
+        self.session.pump(now, &mut self.links, &mut self.reports);
+        self.with_callers(now, Callers::follow_credentials);
         if let Some(boot) = self.session.boot() {
-            self.pump_changes(now);
-            self.pump_seats(now);
-            self.pump_resolves(now, boot);
-            while let Some(output) = self.lessee.poll(now) {
-                self.handle_output(output);
+            let is_empty = self.callers.is_empty() && self.seats.is_empty();
+            self.catalog.ask_for_changes(now, is_empty, &mut self.links);
+            self.seats.pump(&self.cache.seats, now, &mut self.links);
+            self.with_callers(now, |callers, cx| callers.pump_lookups(cx, boot));
+            if !self.callers.is_refreshing() && !self.seats.is_refreshing() {
+                self.catalog.finish_refresh();
             }
-            self.pump_estimates(now, boot);
-            self.pump_rates(now);
-            self.pump_reports(now);
+            while let Some(Fenced) = self.leases.pump(now, &mut self.links) {
+                self.handle_fenced();
+            }
+            self.pump_rates(now, boot);
+            (self.reports).pump(now, self.closing.is_some(), &mut self.links);
         } else if self.session.is_opening() {
-            self.keep_use(now);
+            // Held units are still being spent, but reports are sealed only in an open session.
+            self.reports.pump_journal(now);
+        }
+        if let Some(reason) = self.catalog.poll_failure() {
+            self.session.fail(reason);
         }
         self.pump_closing(now);
-        // This also runs before there is a reporter, because a session needs its start number on
-        // disk.
-        self.reports.writer.start();
-    }
-
-    fn handle_output(&mut self, output: LesseeOutput) {
-        match output {
-            LesseeOutput::Lease { to, lease } => {
-                // If this is not sent, the lessee repeats it.
-                if self
-                    .nodes
-                    .send(to, Stream::Lease, EdgeMessage::Lease(lease))
-                {
-                    self.traffic.leases += 1;
-                }
-            }
-            LesseeOutput::Held { to, held } => {
-                if self.nodes.send(to, Stream::Lease, EdgeMessage::Held(held)) {
-                    self.traffic.recalls += 1;
-                }
-            }
-            LesseeOutput::Fenced => self.handle_fenced(),
-        }
-    }
-
-    fn pump_resolves(&mut self, now: Mono, boot: Boot) {
-        self.release_held(now);
-        let Self {
-            resolves,
-            lessee,
-            registry,
-            nodes,
-            ..
-        } = self;
-        resolves.open_refreshes(
-            now,
-            |hash| registry.presented(hash).cloned(),
-            || lessee.draw(),
-        );
-        let owner = |slot| Some(lessee.route(slot)?.owner?.0);
-        let mut out = Vec::new();
-        resolves.pump(now, boot, nodes, owner, |to, resolve| {
-            out.push((to, resolve));
-        });
-        for (to, resolve) in out {
-            nodes.send(to, Stream::Lease, EdgeMessage::Resolve(resolve));
-        }
-        let is_done = self.resolves.refreshes() == 0 && !self.registry.is_following();
-        if self.freshness.is_refreshing() && is_done && !self.seats.is_refreshing() {
-            self.freshness.finish();
-            self.update_cache();
-        }
-    }
-
-    /// Asks a node what has changed, if the catalog has a newer revision.
-    fn pump_changes(&mut self, now: Mono) {
-        let holds_nobody =
-            self.registry.len() == 0 && self.idle.len() == 0 && self.seats.is_empty();
-        if holds_nobody && self.freshness.known() > self.freshness.acted() {
-            // No cached caller can be outdated, and answers from older revisions are ignored.
-            self.freshness.reach(self.freshness.known());
-            self.update_cache();
-        }
-        let Some((teller, except)) = self.freshness.wants_changes(now) else {
-            return;
-        };
-        let teller = teller.filter(|node| self.nodes.boot(*node).is_some());
-        let Some(to) = teller.or_else(|| self.nodes.any(except)) else {
-            return;
-        };
-        let since = self.freshness.acted();
-        if self
-            .nodes
-            .send(to, Stream::Control, EdgeMessage::Changes { since })
-        {
-            self.freshness.asked(now, to);
-        }
-    }
-
-    /// Sends a keepalive to every connected node.
-    fn keep_alive(&mut self, now: Mono) {
-        let Some(boot) = self.session.boot() else {
-            return;
-        };
-        self.kept_alive_at = now;
-        self.note_round();
-        for node in self.nodes.connected().collect::<Vec<_>>() {
-            self.keep_alive_at(node, boot);
-        }
-    }
-
-    fn keep_alive_at(&mut self, node: NodeId, boot: Boot) {
-        // The clock is read before the message leaves.
-        let sent_mark = clock::now().0;
-        let revision = self.freshness.acted();
-        let message = EdgeMessage::Keepalive {
-            boot,
-            sent_mark,
-            revision,
-        };
-        self.nodes.send(node, Stream::Control, message);
-    }
-
-    /// Copies the revisions and the time of the last confirmation to the cache.
-    fn update_cache(&mut self) {
-        self.activate_routes();
-        self.cache
-            .set_revisions(self.freshness.acted(), self.freshness.known());
-        if let Some(at) = self.freshness.fresh_at() {
-            self.cache.set_fresh_at(at);
-        }
-        let now = clock::now();
-        if self.cache.is_ready(now) && !self.status.borrow().ready {
+        if !self.status.1 && self.cache.is_ready(now) {
             // `Edge::ready` may be waiting for this.
             self.publish(now);
         }
+        self.timeout = self.timeout.min(self.passes.due_at());
+        if self.is_waiting() {
+            self.timeout = self.timeout.min(now.plus_ms(BUSY_TICK_MS));
+        }
     }
 
-    /// Tracks a denied credential, and evicts the oldest if there are too many.
-    fn remember_denied(&mut self, hash: Hash) {
-        if self.denials.len() >= DENIALS_MAX
-            && let Some(oldest) = self.denials.pop_front()
-        {
-            self.cache.forget_denial(oldest);
+    /// The questions about estimates go first, so that a check that waits for an issuer gets its
+    /// estimate before its answer.
+    fn pump_rates(&mut self, now: Mono, boot: Boot) {
+        let cells = (&mut self.leases, &self.rates);
+        self.estimates.pump(now, boot, cells, &mut self.links);
+        while let Some(Fenced) = self.rates.pump(now, &mut self.links) {
+            self.handle_fenced();
         }
-        self.denials.push_back(hash);
     }
 
-    /// Adds the counts of the present cluster's state machines to the driver's own.
-    fn traffic_counts(&self) -> TrafficCounts {
-        let (own, units, rates) = (
-            self.traffic,
-            self.lessee.counts(),
-            self.rates.sharer.counts(),
-        );
-        TrafficCounts {
-            resolves: own.resolves + self.resolves.sent,
-            dropped: self.nodes.dropped,
-            granted: own.granted.saturating_add(units.granted),
-            surrendered: own.surrendered.saturating_add(units.surrendered),
-            shares: own.shares + rates.shares,
-            asks: own.asks + rates.asks,
-            clocks_differed: own.clocks_differed + rates.clocks_differed,
-            overrun: own.overrun + rates.overrun,
-            ..own
+    fn pump_closing(&mut self, now: Mono) {
+        let Some(closing) = &mut self.closing else {
+            return;
+        };
+        let is_returned = || self.leases.is_returned() && self.rates.has_left();
+        let parts = (&self.session, &self.reports);
+        match closing.poll(now, &self.cache.counts, parts, is_returned, &mut self.links) {
+            Some(ClosingStep::HandIn) => {
+                self.collect_last_usage(now);
+                self.leases.return_all();
+                self.rates.leave(now);
+            }
+            Some(ClosingStep::Finish { closed }) => {
+                closing.finish(Left {
+                    units: self.leases.held(),
+                    reports: self.reports.unacknowledged(),
+                    closed,
+                });
+                self.session.set_closed();
+                self.publish(now);
+            }
+            None => {}
         }
+    }
+
+    /// Drops everything that came from the previous cluster, and accepts a node of the next one.
+    fn move_to_cluster(&mut self, now: Mono, arrival: Arrival) {
+        // The last usage is collected first, so that all of it is carried over or set aside.
+        self.collect_last_usage(now);
+        let (previous, next) = (self.links.incarnation(), arrival.incarnation);
+        self.session.leave(previous, next, &mut self.reports);
+        drop(self.cache.reservations.extra.take());
+        self.former_traffic = self.traffic_of_cluster();
+        self.callers.clear();
+        self.seats.clear(&self.cache.seats);
+        self.keepalives.clear();
+        self.catalog.clear(now);
+        self.leases = Leases::new(self.cache.clone());
+        self.rates = Rates::default();
+        let node = arrival.node;
+        self.links.move_to(now, arrival);
+        self.greet(now, node);
+        self.follow_links(now);
+        self.publish(now);
+    }
+
+    fn traffic_of_cluster(&self) -> TrafficCounts {
+        let mut counts = self.former_traffic;
+        self.callers.add_counts(&mut counts);
+        self.leases.add_counts(&mut counts);
+        self.rates.add_counts(&mut counts);
+        counts
     }
 
     fn publish(&mut self, now: Mono) {
-        self.note_staleness(now);
-        let mut traffic = self.traffic_counts();
+        let status = self.status(now);
+        if status.ready != self.status.1 {
+            // One search for each outage is enough, because no caller is learned during it. Until
+            // the search has run the answer is yes, so that readiness does not flap.
+            (self.cache).set_admits_when_stale(status.ready || self.callers.any_fails_open());
+        }
+        let is_ready = status.ready;
+        self.status = (Some(Box::new(status)), is_ready);
+    }
+
+    /// A snapshot of the edge's state.
+    pub(crate) fn status(&self, now: Mono) -> Status {
+        let mut traffic = self.traffic_of_cluster();
+        self.reports.add_counts(&mut traffic);
         traffic.overrun += self.cache.reservations.overrun();
-        let status = Status {
+        let (accounts, held) = self.passes.totals();
+        Status {
             session: self.session.state(),
-            nodes: self.nodes.status(),
-            strangers: self.nodes.strangers().clone(),
-            silent_slots: self.silence.slots,
-            revision: self.freshness.acted(),
+            nodes: self.links.status(),
+            strangers: self.links.strangers().clone(),
+            silent_slots: self.keepalives.silent_slots(),
+            revision: self.catalog.acted(),
             stale_ms: self.cache.stale_ms(now),
             ready: self.cache.is_ready(now),
-            principals: self.registry.len(),
-            subjects: self.registry.subjects(),
-            resting: self.idle.len(),
+            principals: self.callers.registry().len(),
+            subjects: self.callers.registry().subjects(),
+            resting: self.callers.idle_count(),
             hot: 0,
-            accounts: self.reports.accounts,
-            held: self.reports.held,
+            accounts,
+            held,
             reservations: self.cache.reservations.count(),
             unacknowledged: self.reports.unacknowledged(),
-            journal_late: self.reports.journal_late,
+            journal_late: self.reports.journal_late(),
             traffic,
             // `Edge::status` fills this in.
             certificate_expires: None,
-        };
-        self.status.send_replace(status);
+        }
+    }
+
+    #[cfg(feature = "simulation")]
+    pub(crate) fn is_settled(&self) -> bool {
+        self.reports.is_settled()
+    }
+
+    /// The cells of the quotas and of the shares, for the simulator's observer.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn cells(
+        &self,
+    ) -> (
+        &tollgate_core::quota::lessee::Lessee<crate::cells::quota::EdgeCell>,
+        &tollgate_core::shares::sharer::Sharer<crate::cells::share::ShareCell>,
+    ) {
+        (self.leases.lessee(), self.rates.sharer())
     }
 }

@@ -1,37 +1,63 @@
-//! Moves usage from the cells to the reporter, then to the journal, and then to a node.
+//! [`Reports`]: takes the usage that a pass has collected to the journal, and then to a node.
 //!
 //! This module applies `report_spacing` and `journal_interval` and chooses the node. [`Reporter`]
 //! orders and repeats reports, and ensures that each is written before it is sent.
 
-use super::journal::writer::{Step, Ticket, Writer};
-use super::nodes::Stream;
-use super::pass::Active;
-use super::{Driver, Mono};
-use crate::cache::reservations::Sums;
-use crate::cache::touched::Group;
+use super::journal::{JournalEntry, Kept, Step, Ticket, WriteQueue, entries_of};
+use super::links::Links;
+use super::{Output, ms};
+use crate::api::config::EdgeConfig;
+use crate::api::status::TrafficCounts;
+use crate::base::planted;
 use crate::cells::quota::EdgeCell;
-use crate::driver::journal::{Journal, JournalError, entries_of};
-use std::collections::BTreeSet;
-use std::time::Duration;
-use tollgate_core::base::ids::{NodeId, Seq, Units};
+use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Seq, SessionId, Units};
 use tollgate_core::base::tagged::Tagged;
-use tollgate_core::base::time::LedgerTime;
+use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::account::AccountId;
-use tollgate_core::protocol::command::ReportReply;
+use tollgate_core::protocol::command::{ReportReply, UsageLine};
 use tollgate_core::protocol::message::{EdgeMessage, SessionAnswer};
 use tollgate_core::protocol::report_date::ReportDate;
-use tollgate_core::protocol::version::{CLUSTER_VERSION_3, EDGE_PROTOCOL_3};
-use tollgate_core::quota::lessee::{Fate, LesseeCell};
-use tollgate_core::quota::reporter::{JournalRecord, Reporter, ReporterEvent};
+use tollgate_core::protocol::version::EDGE_PROTOCOL_3;
+use tollgate_core::quota::lessee::LesseeCell;
+use tollgate_core::quota::reporter::{JournalRecord, Reporter, ReporterEvent, ResumeError};
 
 /// The pause before reports go to another node after one could not serve them.
 const ELSEWHERE_MS: u64 = 100;
 
+/// What the ledger no longer accepts.
+pub(super) enum Lost {
+    /// This boot, because the session has a later one.
+    Boot,
+    /// The session, for this reason.
+    Session(&'static str),
+}
+
+/// Takes the usage that one pass collects.
+pub(super) struct Collector<'a> {
+    reporter: &'a mut Reporter,
+    now: Mono,
+    date: Option<LedgerTime>,
+}
+
+impl Collector<'_> {
+    /// Adds usage of a meter, which is what is billed.
+    pub(super) fn add_usage(&mut self, line: &UsageLine) {
+        self.reporter.add_usage_at(self.now, line, self.date);
+    }
+
+    /// Adds usage of a quota, with and without leased units.
+    pub(super) fn add_spent(&mut self, account: &AccountId, leased: Units, unleased: Units) {
+        self.reporter.add_spent(self.now, account, leased, unleased);
+    }
+}
+
 /// The state of usage reporting.
 pub(super) struct Reports {
+    spacing_ms: u64,
+    journal_interval_ms: u64,
     /// `None` until the first session is open.
-    pub(super) reporter: Option<Reporter>,
-    pub(super) writer: Writer,
+    reporter: Option<Reporter>,
+    journal: WriteQueue,
     /// The node that reports go to, as long as it answers.
     node: Option<NodeId>,
     /// The last node that failed to answer.
@@ -44,17 +70,18 @@ pub(super) struct Reports {
     writing: Option<(Ticket, Mono)>,
     /// The start of the last pass whose usage is completely on disk.
     safe_until: Option<Mono>,
-    pub(super) journal_late: u64,
-    /// The number of open accounts at the last pass. `held` is the sum of their free units.
-    pub(super) accounts: usize,
-    pub(super) held: Units,
+    journal_late: u64,
+    /// The numbers of reports that were sent and acknowledged.
+    counts: (u64, u64),
 }
 
 impl Reports {
-    pub(super) fn new(journal: Option<Journal>) -> Self {
+    pub(super) fn new(config: &EdgeConfig, keeps_journal: bool) -> Self {
         Self {
+            spacing_ms: ms(config.report_spacing),
+            journal_interval_ms: ms(config.journal_interval),
             reporter: None,
-            writer: Writer::new(journal),
+            journal: WriteQueue::new(keeps_journal),
             node: None,
             avoid: None,
             not_before: Mono(0),
@@ -62,9 +89,35 @@ impl Reports {
             writing: None,
             safe_until: None,
             journal_late: 0,
-            accounts: 0,
-            held: 0,
+            counts: (0, 0),
         }
+    }
+
+    pub(super) fn reporter(&self) -> Option<&Reporter> {
+        self.reporter.as_ref()
+    }
+
+    /// Where to put usage that happened at `date`. Returns `None` until the first session is open.
+    pub(super) fn collector(
+        &mut self,
+        now: Mono,
+        date: Option<LedgerTime>,
+    ) -> Option<Collector<'_>> {
+        let reporter = self.reporter.as_mut()?;
+        Some(Collector {
+            reporter,
+            now,
+            date,
+        })
+    }
+
+    pub(super) fn add_counts(&self, counts: &mut TrafficCounts) {
+        (counts.reports, counts.reports_settled) = self.counts;
+    }
+
+    /// How many checkpoints reached the disk later than `journal_interval` allows.
+    pub(super) fn journal_late(&self) -> u64 {
+        self.journal_late
     }
 
     pub(super) fn unacknowledged(&self) -> usize {
@@ -73,6 +126,9 @@ impl Reports {
 
     /// The usage of an account that the ledger may not have settled yet.
     pub(super) fn unsettled(&self, account: &AccountId, cell: Option<&EdgeCell>) -> Units {
+        planted!(unreported_usage_counted_as_lost, {
+            return 0;
+        });
         let under_way = self.reporter.as_ref().map_or(0, |r| r.unsettled(account));
         let since = cell.map_or(0, |cell| cell.used().saturating_sub(cell.reported()));
         since.saturating_add(under_way)
@@ -111,12 +167,13 @@ impl Reports {
     }
 
     /// Tests whether the current checkpoint is on disk, and counts it as late if it missed
-    /// `interval_ms`.
-    fn look_at_checkpoint(&mut self, now: Mono, interval_ms: u64) {
+    /// `journal_interval`.
+    fn look_at_checkpoint(&mut self, now: Mono) {
+        let interval_ms = self.journal_interval_ms;
         let Some((ticket, collected_at)) = self.writing else {
             return;
         };
-        if !self.writer.is_done(ticket) {
+        if !self.journal.is_done(ticket) {
             return;
         }
         self.writing = None;
@@ -138,119 +195,57 @@ impl Reports {
             reporter.handle_reconnected();
         }
     }
-}
 
-pub(super) fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Passes on the usage that no cell counts. `happened` is its date.
-fn add_extra(reporter: &mut Reporter, (now, happened): (Mono, Option<LedgerTime>), extra: &Sums) {
-    for line in extra.usage() {
-        reporter.add_usage_at(now, &line, happened);
-    }
-    for (account, units) in &extra.unleased {
-        reporter.add_spent(now, account, 0, *units);
-    }
-}
-
-impl Driver {
-    /// Passes the usage since the last call to the reporter.
-    ///
-    /// Usage gets a date only from cluster version 3 on. Until then, the journal stays readable by
-    /// the previous release.
-    pub(super) fn collect(&mut self, now: Mono) {
-        let happened = self.date_of_usage(now);
-        let Some(reporter) = &mut self.reports.reporter else {
-            return;
-        };
-        self.registry.collect(now, &self.cache.counts, |line| {
-            reporter.add_usage_at(now, line, happened);
-        });
-        (self.reports.accounts, self.reports.held) = (0, 0);
-        for (account, cell) in self.lessee.cells() {
-            self.reports.accounts += 1;
-            self.reports.held = self.reports.held.saturating_add(cell.free());
-            reporter.add_spent(now, account, cell.take_unreported(), 0);
-        }
-        add_extra(
-            reporter,
-            (now, happened),
-            &self.cache.reservations.extra.take(),
-        );
-    }
-
-    /// Works like [`Self::collect`], but visits only some groups of principals and the active accounts.
-    pub(super) fn collect_active(
+    /// Starts to report in the session that the ledger has opened. `kept` is what the journal held
+    /// before, and `new_in` is the cluster's incarnation unless the session was resumed.
+    pub(super) fn begin_session(
         &mut self,
         now: Mono,
-        groups: &BTreeSet<Group>,
-        active: &mut Active,
-    ) {
-        let happened = self.date_of_usage(now);
-        let Some(reporter) = &mut self.reports.reporter else {
-            return;
-        };
-        let ranges = groups.iter().map(|group| group.hashes());
-        self.registry
-            .collect_of(ranges, now, &self.cache.counts, |line| {
-                reporter.add_usage_at(now, line, happened);
-            });
-        let extra = self.cache.reservations.extra.take();
-        add_extra(reporter, (now, happened), &extra);
-        extra.callers.values().for_each(|caller| active.add(caller));
-        for account in &active.quotas {
-            let units = self
-                .lessee
-                .cell(account)
-                .map_or(0, EdgeCell::take_unreported);
-            reporter.add_spent(now, account, units, 0);
-        }
-    }
-
-    fn date_of_usage(&self, now: Mono) -> Option<LedgerTime> {
-        let is_dated = self.cluster.version >= CLUSTER_VERSION_3;
-        self.ledger_clock.estimate(now).filter(|_| is_dated)
-    }
-
-    /// Closes the accounts that no principal and no running check refers to. This bounds the open
-    /// accounts by the limits of [`PRINCIPALS_MAX`](crate::cache::PRINCIPALS_MAX) principals, plus
-    /// those whose issuers have not confirmed the close yet. Call it after [`Driver::collect`].
-    pub(super) fn let_go(&mut self, now: Mono) {
-        self.cache.sweep();
-        self.plans.sweep();
-        let Self {
-            ledger_clock,
-            lessee,
-            waiters,
-            ..
-        } = self;
-        let time = ledger_clock.read(now);
-        lessee.let_go(|account, cell| {
-            // The order matters. Usage is read only after no check can add to it.
-            let unused = cell.is_unshared() && !waiters.has(account);
-            let is_reported = cell.reported() == cell.used();
-            match (unused && is_reported, time >= cell.ends_at()) {
-                (false, _) => Fate::Kept,
-                (true, false) => Fate::LetGo,
-                (true, true) => Fate::Lapsed,
+        (session, boot, last_seq): (SessionId, Boot, Seq),
+        kept: Option<Kept>,
+        new_in: Option<Incarnation>,
+    ) -> Result<(), ResumeError> {
+        match (&mut self.reporter, kept, new_in) {
+            (None, Some(kept), None) => {
+                let records = kept.records();
+                self.reporter = Some(Reporter::resume(now, session, boot, last_seq, records)?);
             }
-        });
+            (None, kept, _) => {
+                let mut reporter = Reporter::new(session, boot, self.journal.is_kept());
+                // This usage was written after the previous session was lost, and is in no report.
+                let unreported = kept.filter(|kept| kept.session.is_none());
+                if let Some(checkpoint) = unreported.and_then(|kept| kept.checkpoint) {
+                    reporter.add_checkpoint(now, &checkpoint);
+                }
+                self.reporter = Some(reporter);
+            }
+            (Some(reporter), _, None) => reporter.handle_new_boot(boot),
+            (Some(reporter), _, Some(_)) => {
+                let unknown = reporter.move_to(session, boot);
+                if !unknown.is_empty() {
+                    tracing::error!(
+                        reports = unknown.len(),
+                        "reports of the lost session may or may not have been counted, and will \
+                         not be sent again"
+                    );
+                }
+            }
+        }
+        if let Some(incarnation) = new_in {
+            self.append(JournalEntry::Session {
+                session,
+                incarnation,
+            });
+            // Earlier checkpoints belong to the previous session, so one is written again.
+            self.append_records(self.reporter.as_ref().and_then(Reporter::checkpoint));
+        }
+        Ok(())
     }
 
-    /// Journals usage while a session is being opened, because held units are still being spent.
-    /// Reports are sealed only under an open session.
-    pub(super) fn keep_use(&mut self, now: Mono) {
-        self.pump_journal(now);
-    }
-
-    pub(super) fn pump_reports(&mut self, now: Mono) {
-        let spacing_ms = if self.closing.is_some() {
-            0
-        } else {
-            ms(self.config.report_spacing)
-        };
-        let Some(reporter) = &mut self.reports.reporter else {
+    /// Seals, journals and sends the reports that are due. In a hurry, all usage is due.
+    pub(super) fn pump(&mut self, now: Mono, is_hurried: bool, links: &mut Links) {
+        let spacing_ms = if is_hurried { 0 } else { self.spacing_ms };
+        let Some(reporter) = &mut self.reporter else {
             return;
         };
         let is_due = |reporter: &Reporter| {
@@ -260,112 +255,108 @@ impl Driver {
         // Seal as many as may be unacknowledged, so that usage beyond one report does not wait.
         while is_due(reporter) && reporter.seal() {}
         self.pump_journal(now);
-        if now < self.reports.not_before {
+        if now < self.not_before {
             return;
         }
-        let node = self
-            .reports
-            .node
-            .or_else(|| self.nodes.any(self.reports.avoid));
-        self.reports.node = node;
-        let (Some(node), Some(reporter)) = (node, &mut self.reports.reporter) else {
+        self.node = self.node.or_else(|| links.any(self.avoid));
+        let (Some(node), Some(reporter)) = (self.node, &mut self.reporter) else {
             return;
         };
-        let takes_dates = self.nodes.protocol(node) >= Some(EDGE_PROTOCOL_3);
+        let takes_dates = links.protocol(node) >= Some(EDGE_PROTOCOL_3);
         while let Some(report) = reporter.poll_send(now) {
             let message = match reporter.date_of(report.seq).filter(|_| takes_dates) {
                 Some(happened) => EdgeMessage::DatedReport(report, Tagged(ReportDate { happened })),
                 None => EdgeMessage::Report(report),
             };
-            if self.nodes.send(node, Stream::Report, message) {
-                self.traffic.reports += 1;
-            }
+            self.counts.0 += u64::from(links.send(node, message));
         }
     }
 
-    /// Writes the sealed reports to the journal, and a checkpoint of the remaining usage if one is
+    /// Queues the sealed reports for the journal, and a checkpoint of the remaining usage if one is
     /// due.
-    fn pump_journal(&mut self, now: Mono) {
-        let Some(reporter) = &mut self.reports.reporter else {
+    pub(super) fn pump_journal(&mut self, now: Mono) {
+        let Some(reporter) = &mut self.reporter else {
             return;
         };
-        let mut records: Vec<JournalRecord> =
-            std::iter::from_fn(|| reporter.poll_journal()).collect();
-        let mut collected_at = None;
-        if self.reports.checkpoint_due.is_some() && self.reports.writer.has_room() {
-            collected_at = self.reports.checkpoint_due.take();
-            records.extend(reporter.checkpoint());
-        }
-        let entries = records.into_iter().flat_map(entries_of);
-        let ticket = self.reports.writer.push(entries.map(Step::Append));
+        let mut records: Vec<_> = std::iter::from_fn(|| reporter.poll_journal()).collect();
+        let collected_at = self.checkpoint_due.take_if(|_| self.journal.has_room());
+        records.extend(collected_at.and_then(|_| reporter.checkpoint()));
+        let ticket = self.append_records(records);
         if let Some(collected_at) = collected_at {
-            self.reports.writing = Some((ticket, collected_at));
+            self.writing = Some((ticket, collected_at));
         }
-        let interval_ms = ms(self.config.journal_interval);
-        self.reports.look_at_checkpoint(now, interval_ms);
+        self.look_at_checkpoint(now);
     }
 
     /// Drops all usage that is not acknowledged, after queueing it for the journal. Returns `true`
     /// if a session had been open.
-    pub(super) fn abandon_reports(&mut self) -> bool {
-        drop(self.cache.reservations.extra.take());
-        let reports = &mut self.reports;
-        (reports.accounts, reports.held) = (0, 0);
-        (reports.checkpoint_due, reports.writing, reports.safe_until) = (None, None, None);
-        let Some(mut reporter) = reports.reporter.take() else {
+    pub(super) fn abandon(&mut self) -> bool {
+        (self.checkpoint_due, self.writing, self.safe_until) = (None, None, None);
+        let Some(mut reporter) = self.reporter.take() else {
             return false;
         };
-        let mut records: Vec<JournalRecord> =
-            std::iter::from_fn(|| reporter.poll_journal()).collect();
-        records.extend(reporter.checkpoint());
-        let entries = records.into_iter().flat_map(entries_of);
-        reports.writer.push(entries.map(Step::Append));
+        self.append_records(std::iter::from_fn(|| reporter.poll_journal()));
+        self.append_records(reporter.checkpoint());
         true
     }
 
-    /// Handles a finished or failed journal write.
-    pub(super) fn handle_written(&mut self, written: Result<Option<Seq>, JournalError>) {
-        match (written, &mut self.reports.reporter) {
-            (Ok(Some(seq)), Some(reporter)) => reporter.handle_written(seq),
-            (Ok(_), _) => {}
-            (Err(error), _) => self.fail(format!(
-                "{error}. Usage can no longer be saved, so all checks are refused. The next \
-                 start reports what was already written"
-            )),
-        }
-    }
-
-    pub(super) fn handle_report_answer(&mut self, answer: &SessionAnswer) {
-        let Some(reporter) = &mut self.reports.reporter else {
-            return;
-        };
+    pub(super) fn handle_answer(&mut self, answer: &SessionAnswer) -> Option<Lost> {
+        let reporter = self.reporter.as_mut()?;
         let before = reporter.unacknowledged();
         let event = reporter.handle_answer(answer);
         let settled = before.saturating_sub(reporter.unacknowledged());
         if let ReportReply::Settled { last_seq } = &answer.reply
             && settled > 0
         {
-            self.traffic.reports_settled += u64::try_from(settled).unwrap_or(u64::MAX);
-            self.reports.avoid = None;
-            let entries = entries_of(JournalRecord::Acknowledged(*last_seq));
-            self.reports
-                .writer
-                .push(entries.into_iter().map(Step::Append));
+            self.counts.1 += settled as u64;
+            self.avoid = None;
+            self.append_records([JournalRecord::Acknowledged(*last_seq)]);
         }
-        match event {
-            None => {}
-            Some(ReporterEvent::Fenced) => self.handle_fenced(),
-            Some(ReporterEvent::SessionLost) => {
-                self.handle_session_lost("the ledger does not know the session");
+        Some(Lost::Session(match event? {
+            ReporterEvent::Fenced => return Some(Lost::Boot),
+            ReporterEvent::SessionLost => "the ledger does not know the session",
+            ReporterEvent::LedgerAhead => "the ledger knows reports that this edge does not",
+            ReporterEvent::Mismatch => {
+                "the ledger has a different report under one of this edge's numbers"
             }
-            Some(ReporterEvent::LedgerAhead) => {
-                self.handle_session_lost("the ledger knows reports that this edge does not");
-            }
-            Some(ReporterEvent::Mismatch) => {
-                self.handle_session_lost(
-                    "the ledger has a different report under one of this edge's numbers",
-                );
-            }
+        }))
+    }
+
+    pub(super) fn keeps_journal(&self) -> bool {
+        self.journal.is_kept()
+    }
+
+    /// Queues an entry for the journal, and returns a ticket for [`Reports::is_written`].
+    pub(super) fn append(&mut self, entry: JournalEntry) -> Ticket {
+        self.journal.push([Step::Append(entry)])
+    }
+
+    fn append_records(&mut self, records: impl IntoIterator<Item = JournalRecord>) -> Ticket {
+        let entries = records.into_iter().flat_map(entries_of);
+        self.journal.push(entries.map(Step::Append))
+    }
+
+    /// Moves the journal of a lost session out of the way.
+    pub(super) fn put_journal_aside(&mut self) {
+        self.journal.push([Step::PutAside]);
+    }
+
+    pub(super) fn is_written(&self, ticket: Ticket) -> bool {
+        self.journal.is_done(ticket)
+    }
+
+    pub(super) fn is_all_written(&self) -> bool {
+        self.journal.is_idle()
+    }
+
+    pub(super) fn poll_write(&mut self) -> Option<Output> {
+        self.journal.poll().map(Output::Write)
+    }
+
+    /// Notes that the last write is on disk, so that its reports may be sent.
+    pub(super) fn handle_written(&mut self) {
+        if let Some((seq, reporter)) = self.journal.handle_written().zip(self.reporter.as_mut()) {
+            reporter.handle_written(seq);
         }
     }
 }

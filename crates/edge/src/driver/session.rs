@@ -5,15 +5,18 @@
 //! has taken over its identity. With a journal, the lock proves that this is the only process, so
 //! it reopens the session and keeps its cells.
 
-use super::journal::writer::{Step, Ticket};
-use super::{Driver, Mono, Stream};
+use super::journal::{JournalEntry, Kept, Ticket};
+use super::links::Links;
+use super::reports::Reports;
 use crate::api::status::SessionState;
-use crate::driver::journal::{JournalEntry, Kept, entries_of};
+use crate::cache::PrincipalCache;
+use siphasher::sip::SipHasher13;
+use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, Incarnation, NodeId, Nonce, Seq, SessionId};
+use tollgate_core::base::time::Mono;
 use tollgate_core::ledger::tables::sessions::SESSION_RETENTION_MS;
 use tollgate_core::protocol::command::OpenSessionReply;
 use tollgate_core::protocol::message::EdgeMessage;
-use tollgate_core::quota::reporter::Reporter;
 
 /// An unanswered request to open a session is sent to another node after this time.
 const OPEN_AGAIN_MS: u64 = 1000;
@@ -41,32 +44,40 @@ enum Phase {
     Closed,
 }
 
+/// What the rest of the driver must do about a reply.
+pub(super) enum SessionNews {
+    /// The session is open under this boot.
+    Opened(Boot),
+    /// The node belongs to another incarnation of the cluster.
+    OtherIncarnation,
+}
+
 /// The state of the session, and the start number under which it is opened.
 pub(super) struct Session {
+    cache: Arc<PrincipalCache>,
     phase: Phase,
+    /// The random number from which the steps between start numbers are derived.
+    seed: u64,
     nonce: Nonce,
-    /// Completes when the start number is on disk.
+    /// Completes when the start number is on disk. It is `None` until that write is queued.
     ticket: Option<Ticket>,
     /// What a journal held before this start, until a session is open.
     kept: Option<Kept>,
 }
 
 impl Session {
-    pub(super) fn new(nonce: Nonce, kept: Option<Kept>) -> Self {
-        let session = kept
-            .as_ref()
-            .and_then(|kept| kept.session)
-            .map(|(session, _)| session);
-        let phase = Phase::Opening {
-            session,
-            asked: None,
-        };
-        Self {
-            phase,
-            nonce,
+    pub(super) fn new(seed: u64, kept: Option<Kept>, cache: Arc<PrincipalCache>) -> Self {
+        let resumed = kept.as_ref().and_then(|kept| kept.session);
+        let mut session = Self {
+            cache,
+            phase: Phase::Closed,
+            seed,
+            nonce: kept.as_ref().map_or(Nonce(0), |kept| kept.nonce),
             ticket: None,
             kept,
-        }
+        };
+        session.open_again(resumed.map(|(session, _)| session));
+        session
     }
 
     pub(super) fn boot(&self) -> Option<Boot> {
@@ -84,8 +95,11 @@ impl Session {
         matches!(self.phase, Phase::Failed(_) | Phase::Closed)
     }
 
+    /// Ends a graceful shutdown. A session that has failed keeps its reason.
     pub(super) fn set_closed(&mut self) {
-        self.phase = Phase::Closed;
+        if !self.is_over() {
+            self.phase = Phase::Closed;
+        }
     }
 
     pub(super) fn state(&self) -> SessionState {
@@ -121,140 +135,113 @@ impl Session {
             *at = Mono(now.0.saturating_sub(OPEN_AGAIN_MS - ELSEWHERE_MS));
         }
     }
-}
 
-impl Driver {
     /// Stops the edge permanently. The status shows the reason.
     pub(super) fn fail(&mut self, reason: String) {
         tracing::error!(%reason, "this edge stops");
         self.cache.set_open(false);
-        self.session.phase = Phase::Failed(reason);
+        self.phase = Phase::Failed(reason);
     }
 
     /// Leaves the session of a cluster that was replaced by one of incarnation `next`.
     ///
     /// A later incarnation was restored from a backup, and is asked which of the session's reports
     /// it has. Any other cluster reuses the session's id, so the unacknowledged usage is set aside.
-    pub(super) fn leave_session(&mut self, previous: Option<Incarnation>, next: Incarnation) {
-        let is_lost = matches!(self.session.phase, Phase::Opening { session: None, .. });
-        let running = self
-            .reports
-            .reporter
-            .as_ref()
-            .zip(previous)
-            .filter(|_| !is_lost);
-        let kept = (self.session.kept.take())
+    pub(super) fn leave(
+        &mut self,
+        previous: Option<Incarnation>,
+        next: Incarnation,
+        reports: &mut Reports,
+    ) {
+        let is_lost = matches!(self.phase, Phase::Opening { session: None, .. });
+        let running = reports.reporter().zip(previous).filter(|_| !is_lost);
+        let kept = (self.kept.take())
             .or_else(|| running.map(|(reporter, of)| Kept::of_reporter(reporter, of)));
-        let was_open = self.abandon_reports();
+        let was_open = reports.abandon();
         let session = kept.as_ref().and_then(|kept| kept.session);
         if let Some((session, _)) = session.filter(|(_, incarnation)| *incarnation < next) {
-            self.session.kept = kept;
+            self.kept = kept;
             return self.open_again(Some(session));
         }
         if was_open || session.is_some() || kept.is_some_and(|kept| kept.checkpoint.is_some()) {
-            self.reports.writer.push([Step::PutAside]);
+            reports.put_journal_aside();
         }
         self.open_again(None);
     }
 
     /// Opens a new session for the usage that a restored cluster lacks. Its backup has the reports
     /// of the previous session up to `applied`.
-    fn carry_usage_over(&mut self, applied: Seq) {
-        let kept = self.session.kept.take();
-        self.session.kept = kept.and_then(|kept| kept.into_usage_after(applied));
-        if self.session.kept.is_none() {
+    fn carry_usage_over(&mut self, applied: Seq, reports: &mut Reports) {
+        let kept = self.kept.take();
+        self.kept = kept.and_then(|kept| kept.into_usage_after(applied));
+        if self.kept.is_none() {
             tracing::error!(%applied, "the restored cluster knows reports that this edge does not");
-            return self.open_new_session();
+            return self.open_new_session(reports);
         }
         tracing::info!(%applied, "reporting the unacknowledged usage to the restored cluster");
         self.open_again(None);
     }
 
     /// Abandons a lost session: sets its journal aside and opens a new session.
-    fn open_new_session(&mut self) {
-        self.session.kept = None;
-        self.reports.writer.push([Step::PutAside]);
+    fn open_new_session(&mut self, reports: &mut Reports) {
+        self.kept = None;
+        reports.put_journal_aside();
         self.open_again(None);
     }
 
     /// Opens a session under the next start number.
     fn open_again(&mut self, session: Option<SessionId>) {
-        let drawn = match getrandom::u64() {
-            Ok(drawn) => drawn,
-            Err(error) => {
-                return self.fail(format!(
-                    "the system's random number generator failed: {error}"
-                ));
-            }
-        };
-        self.session.nonce = self.session.nonce.next_start(drawn);
-        if self.reports.writer.keeps_journal() {
-            let start = JournalEntry::Start(self.session.nonce);
-            self.session.ticket = Some(self.reports.writer.push([Step::Append(start)]));
-        }
-        self.session.phase = Phase::Opening {
+        let drawn = SipHasher13::new_with_keys(self.seed, self.nonce.0).hash(&[]);
+        (self.nonce, self.ticket) = (self.nonce.next_start(drawn), None);
+        self.phase = Phase::Opening {
             session,
             asked: None,
         };
     }
 
-    pub(super) fn pump_session(&mut self, now: Mono) {
-        self.say_again(now);
-        let written = self
-            .session
-            .ticket
-            .is_none_or(|ticket| self.reports.writer.is_done(ticket));
-        let Phase::Opening { session, asked } = self.session.phase else {
-            return;
-        };
-        let due = asked.is_none_or(|(_, at)| now.since_ms(at) >= OPEN_AGAIN_MS);
-        if !(due && written) {
-            return;
-        }
-        let Some(to) = self.nodes.any(asked.map(|(node, _)| node)) else {
-            return;
-        };
-        let nonce = self.session.nonce;
-        if self.nodes.send(
-            to,
-            Stream::Control,
-            EdgeMessage::OpenSession { session, nonce },
-        ) {
-            self.session.phase = Phase::Opening {
-                session,
-                asked: Some((to, now)),
-            };
-        }
-    }
-
-    fn say_again(&mut self, now: Mono) {
-        let (Some(session), Some(to)) = (self.session.to_say_again(now), self.nodes.any(None))
-        else {
-            return;
-        };
-        let open = EdgeMessage::OpenSession {
-            session: Some(session),
-            nonce: self.session.nonce,
-        };
-        if self.nodes.send(to, Stream::Control, open)
-            && let Phase::Open { said_at, .. } = &mut self.session.phase
+    /// Sends the request to open the session, or the daily sign of life, if it is due.
+    pub(super) fn pump(&mut self, now: Mono, links: &mut Links, reports: &mut Reports) {
+        let nonce = self.nonce;
+        let open = |session| EdgeMessage::OpenSession { session, nonce };
+        if let Some(session) = self.to_say_again(now)
+            && links.send_to_any(None, open(Some(session))).is_some()
+            && let Phase::Open { said_at, .. } = &mut self.phase
         {
             *said_at = now;
         }
+        let Phase::Opening { session, asked } = &mut self.phase else {
+            return;
+        };
+        let write = || reports.append(JournalEntry::Start(nonce));
+        let ticket = *self.ticket.get_or_insert_with(write);
+        let is_due = asked.is_none_or(|(_, at)| now.since_ms(at) >= OPEN_AGAIN_MS);
+        if is_due
+            && reports.is_written(ticket)
+            && let Some(to) = links.send_to_any(asked.map(|(node, _)| node), open(*session))
+        {
+            *asked = Some((to, now));
+        }
     }
 
-    pub(super) fn handle_session(&mut self, now: Mono, reply: &OpenSessionReply) {
+    /// Handles the ledger's reply. `incarnation` is that of the edge's cluster.
+    pub(super) fn handle_reply(
+        &mut self,
+        now: Mono,
+        reply: &OpenSessionReply,
+        incarnation: Option<Incarnation>,
+        reports: &mut Reports,
+    ) -> Option<SessionNews> {
         let Phase::Opening {
             session: wanted, ..
-        } = self.session.phase
+        } = self.phase
         else {
-            return;
+            return None;
         };
         match *reply {
             // A restored cluster answers so about a session from before the restore.
             OpenSessionReply::Opened { session, boot: Boot(0), last_seq } => {
                 if wanted == Some(session) {
-                    self.carry_usage_over(last_seq);
+                    self.carry_usage_over(last_seq, reports);
                 }
             }
             OpenSessionReply::Opened { session, boot, last_seq } => {
@@ -262,22 +249,29 @@ impl Driver {
                 if !resumed && last_seq > Seq(0) {
                     // Another process has reported under this session, so its leases are not ours.
                     tracing::error!(%session, %boot, %last_seq, "another process has used the new session; opening another one");
-                    return self.open_new_session();
+                    self.open_new_session(reports);
+                    return None;
                 }
-                if let Err(error) = self.take_session(now, session, boot, last_seq, resumed) {
+                let new_in = incarnation.filter(|_| !resumed);
+                let opened = (session, boot, last_seq);
+                if let Err(error) = reports.begin_session(now, opened, self.kept.take(), new_in) {
                     tracing::error!(%error, "cannot resume from the journal; opening a new session");
-                    self.open_new_session();
+                    self.open_new_session(reports);
+                    return None;
                 }
+                tracing::info!(%session, %boot, resumed, "session open");
+                self.phase = Phase::Open { session, boot, said_at: now };
+                return Some(SessionNews::Opened(boot));
             }
             OpenSessionReply::StaleNonce { last } => self.fail(format!(
                 "a later start of this edge's session exists (number {last}, this one is {}): another \
                  process has, or had, a copy of its journal; remove the copy, or give this edge a new \
                  journal",
-                self.session.nonce
+                self.nonce
             )),
             OpenSessionReply::Unknown | OpenSessionReply::Expired => {
                 tracing::error!(?reply, ?wanted, "cannot resume the session; opening a new one");
-                self.open_new_session();
+                self.open_new_session(reports);
             }
             OpenSessionReply::TooMany { limit } => self.fail(format!(
                 "the cluster already has the maximum of {limit} open sessions for this edge's \
@@ -285,95 +279,17 @@ impl Driver {
                  shut it down gracefully, which closes the session. A session expires after 35 \
                  days without contact"
             )),
-            OpenSessionReply::OtherIncarnation { .. } => {
-                // The next handshake finds out which cluster this is.
-                self.disconnect_all(now, "the cluster has a new incarnation");
-            }
+            OpenSessionReply::OtherIncarnation { .. } => return Some(SessionNews::OtherIncarnation),
         }
-    }
-
-    fn take_session(
-        &mut self,
-        now: Mono,
-        session: SessionId,
-        boot: Boot,
-        last_seq: Seq,
-        resumed: bool,
-    ) -> Result<(), tollgate_core::quota::reporter::ResumeError> {
-        let journal = self.reports.writer.keeps_journal();
-        match (
-            &mut self.reports.reporter,
-            self.session.kept.take(),
-            resumed,
-        ) {
-            (None, Some(kept), true) => {
-                let records = kept.records();
-                let reporter = Reporter::resume(now, session, boot, last_seq, records)?;
-                self.reports.reporter = Some(reporter);
-            }
-            (None, kept, _) => {
-                let mut reporter = Reporter::new(session, boot, journal);
-                // This usage was written after the previous session was lost, and is in no report.
-                let unreported = kept.filter(|kept| kept.session.is_none());
-                if let Some(checkpoint) = unreported.and_then(|kept| kept.checkpoint) {
-                    reporter.add_checkpoint(now, &checkpoint);
-                }
-                self.reports.reporter = Some(reporter);
-            }
-            (Some(reporter), _, true) => reporter.handle_new_boot(boot),
-            (Some(reporter), _, false) => {
-                let unknown = reporter.move_to(session, boot);
-                if !unknown.is_empty() {
-                    tracing::error!(
-                        reports = unknown.len(),
-                        "reports of the lost session may or may not have been counted, and will \
-                         not be sent again"
-                    );
-                }
-            }
-        }
-        if let (false, Some(incarnation)) = (resumed, self.cluster.incarnation()) {
-            let entry = JournalEntry::Session {
-                session,
-                incarnation,
-            };
-            // Earlier checkpoints belong to the previous session, so write one again.
-            let checkpoint = self
-                .reports
-                .reporter
-                .as_ref()
-                .and_then(Reporter::checkpoint);
-            let entries = checkpoint.into_iter().flat_map(entries_of);
-            let entries = std::iter::once(entry).chain(entries);
-            self.reports.writer.push(entries.map(Step::Append));
-        }
-        self.lessee.handle_new_boot(now, boot);
-        self.rates.sharer.handle_new_boot(now, boot);
-        self.session.phase = Phase::Open {
-            session,
-            boot,
-            said_at: now,
-        };
-        if self.closing.is_none() {
-            self.cache.set_open(true);
-        }
-        for node in self.nodes.connected().collect::<Vec<_>>() {
-            self.name_boot(node, boot);
-        }
-        self.keep_alive(now);
-        tracing::info!(%session, %boot, resumed, "session open");
-        Ok(())
+        None
     }
 
     /// Handles the news that the ledger knows a later boot of this session.
-    pub(super) fn handle_fenced(&mut self) {
-        let Phase::Open { session, boot, .. } = self.session.phase else {
+    pub(super) fn handle_fenced(&mut self, reports: &Reports) {
+        let Phase::Open { session, boot, .. } = self.phase else {
             return;
         };
-        if self.ends_as_asked() {
-            return;
-        }
-        if self.reports.writer.keeps_journal() {
+        if reports.keeps_journal() {
             tracing::warn!(%session, %boot, "fenced, but this process still has the journal; reopening the session");
             self.open_again(Some(session));
         } else {
@@ -387,20 +303,20 @@ impl Driver {
     }
 
     /// Opens a new session after the ledger ended this one or disagrees about its reports.
-    pub(super) fn handle_session_lost(&mut self, why: &str) {
-        if matches!(self.session.phase, Phase::Open { .. }) {
+    pub(super) fn handle_lost(&mut self, why: &str, reports: &mut Reports) {
+        if matches!(self.phase, Phase::Open { .. }) {
             tracing::error!(why, "the session is lost; opening a new one");
-            self.open_new_session();
+            self.open_new_session(reports);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::driver;
+    use super::super::testing::{driver, outputs};
     use super::*;
+    use crate::driver::{DriverRequest, Output};
     use std::time::Duration;
-    use tokio::sync::oneshot;
 
     #[test]
     fn an_edge_with_nothing_left_is_not_fenced_by_the_end_that_it_asked_for() {
@@ -411,18 +327,21 @@ mod tests {
             boot: Boot(4),
             said_at: now,
         };
-        let (done, _left) = oneshot::channel();
-        driver.begin_closing(now, Duration::from_secs(9), done);
-        // The first step sees that no check is running, and the next returns the units.
-        (0..3).for_each(|_| driver.pump_closing(now));
+        let (deadline, done) = (
+            Duration::from_secs(9),
+            futures_channel::oneshot::channel().0,
+        );
+        driver.handle_request(now, DriverRequest::Close { deadline, done });
+        outputs(&mut driver, now);
         driver.handle_fenced();
-        driver.pump_closing(now);
-        assert!(driver.take_end().unwrap().1.is_nothing());
+        driver.handle_timeout(now);
+        let last = outputs(&mut driver, now).pop();
+        assert!(matches!(last, Some(Output::Stopped(_, left)) if left.is_nothing()));
     }
 
     #[test]
     fn the_ledger_hears_of_an_open_session_every_day() {
-        let mut session = Session::new(Nonce(7), None);
+        let mut session = driver(Mono(10), 600_000).session;
         assert_eq!(
             session.to_say_again(Mono(3 * SAY_AGAIN_MS)),
             None,

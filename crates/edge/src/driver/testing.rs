@@ -1,22 +1,20 @@
 //! A driver without nodes, for unit tests that call its methods directly.
 
-use super::link::Event;
-use super::registry::Origin;
-use super::{Driver, DriverRequest, Inputs};
+use super::{Driver, Output};
 use crate::api::config::{EdgeConfig, TlsConfig};
-use crate::api::status::Status;
 use crate::cache::PrincipalCache;
+use crate::cells::quota::EdgeCell;
 use crate::cells::share::ShareCell;
 use crate::principal::Caller;
-use crate::principal::credential::{Hash, HashKeys, Presented};
+use crate::principal::credential::{HashKeys, Presented};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
-use tollgate_core::base::ids::Nonce;
-use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::base::ids::{Boot, NodeId, Seq, SessionId};
+use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::{AccountId, Name};
-use tollgate_core::model::principal::Principal as PrincipalInfo;
+use tollgate_core::protocol::command::OpenSessionReply;
+use tollgate_core::protocol::message::NodeMessage;
 
 /// A driver whose cache was confirmed at `now`.
 pub(crate) fn driver(now: Mono, max_stale_ms: u64) -> Driver {
@@ -38,16 +36,12 @@ pub(crate) fn driver(now: Mono, max_stale_ms: u64) -> Driver {
     let cache = PrincipalCache::new(HashKeys::new((1, 2)), max_stale_ms);
     cache.set_open(true);
     cache.set_fresh_at(now);
-    Driver::new(Inputs {
-        cache: Arc::new(cache),
-        asks: mpsc::channel(1).1,
-        events: mpsc::channel(1).1,
-        links: watch::Sender::default(),
-        status: watch::channel(Driver::first_status(&config)).0,
-        journal: None,
-        nonce: Nonce(1),
-        config,
-    })
+    Driver::new(&config, Arc::new(cache), None, 1)
+}
+
+/// Everything that the driver wants done now.
+pub(crate) fn outputs(driver: &mut Driver, now: Mono) -> Vec<Output> {
+    std::iter::from_fn(|| driver.poll_output(now)).collect()
 }
 
 pub(crate) fn presented(caller: &Caller) -> Presented {
@@ -60,56 +54,42 @@ pub(crate) fn presented(caller: &Caller) -> Presented {
 }
 
 impl Driver {
-    /// Adds a caller as if a node had resolved its credential.
-    pub(crate) fn add(&mut self, now: Mono, hash: Hash, info: &PrincipalInfo) -> Arc<Caller> {
-        let caller = self.plans.caller(info);
-        self.set_up(
-            now,
-            hash,
-            caller.clone(),
-            Origin::Presented(presented(&caller)),
-        );
-        caller
-    }
-
-    pub(crate) fn add_idle(&mut self, credential: &str, info: &PrincipalInfo) {
-        assert!(self.idle.add(
-            self.cache.hash(credential),
-            (info.clone(), Arc::default()),
-            LedgerTime(0)
-        ));
-    }
-
-    /// Marks the idle callers of a customer as changed in the catalog.
-    pub(crate) fn outdate_idle(&mut self, customer: &str) {
-        self.idle
-            .note_changes(Some(&[Name::new(customer).unwrap()]));
-    }
-
-    /// Handles a request to resolve a credential, and returns true if a node is to be asked.
-    pub(crate) fn looks_up(&mut self, request: DriverRequest) -> bool {
-        let DriverRequest::Resolve(asker) = request else {
-            return false;
+    /// Opens session 3 under boot 4, as if a node had answered.
+    pub(crate) fn begin_reporting(&mut self) {
+        let (session, boot, last_seq) = (SessionId(3), Boot(4), Seq(0));
+        let reply = OpenSessionReply::Opened {
+            session,
+            boot,
+            last_seq,
         };
-        let hash = asker.hash;
-        self.resolve(crate::base::clock::now(), asker);
-        self.resolves.has(hash)
+        self.handle_message(Mono(1), (NodeId(1), Boot(7)), NodeMessage::Session(reply));
+    }
+
+    /// Makes a pass, and returns `true` if it was a full one.
+    pub(crate) fn pass_over_cells(&mut self, now: Mono) -> bool {
+        self.with_passes(now, |passes, sources| passes.pass(sources, false))
+    }
+
+    /// The first step of a full pass, which collects all usage.
+    pub(crate) fn collect(&mut self, now: Mono) {
+        self.with_passes(now, |passes, sources| passes.collect_all(sources));
+    }
+
+    /// The last step of a full pass, which closes the accounts that nothing refers to.
+    pub(crate) fn let_go(&mut self, now: Mono) {
+        self.callers.sweep(true);
+        self.leases.let_go(self.catalog.ledger_time(now));
+    }
+
+    pub(crate) fn cell(&self, account: &AccountId) -> Option<&EdgeCell> {
+        self.leases.lessee().cell(account)
     }
 
     pub(crate) fn share(&self, account: &AccountId) -> ShareCell {
-        self.rates.sharer.cell(account).unwrap().clone()
+        self.rates.sharer().cell(account).unwrap().clone()
     }
 
-    /// What a handle reads of this driver.
-    pub(crate) fn outputs(&self) -> (Arc<PrincipalCache>, watch::Receiver<Status>) {
-        (self.cache.clone(), self.status.subscribe())
-    }
-
-    /// Runs the driver until one of the returned senders is dropped.
-    pub(crate) fn spawn(mut self) -> (mpsc::Sender<DriverRequest>, mpsc::Sender<Event>) {
-        let (asks, events);
-        ((asks, self.asks), (events, self.events)) = (mpsc::channel(8), mpsc::channel(8));
-        tokio::spawn(self.run());
-        (asks, events)
+    pub(crate) fn cache(&self) -> Arc<PrincipalCache> {
+        self.cache.clone()
     }
 }

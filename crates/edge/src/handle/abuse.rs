@@ -7,6 +7,7 @@ use crate::base::clock::Clock;
 use crate::cache::source_limiter::{Obstacle, OpenLookup, Source, Suspicion};
 use crate::driver::DriverRequest;
 use crate::principal::credential::Hash;
+use crate::shell::time;
 use std::net::IpAddr;
 use std::time::Duration;
 use tollgate_core::model::account::{Name, Per};
@@ -73,11 +74,11 @@ impl Edge {
             loop {
                 match open() {
                     Some(result) => return result,
-                    None => tokio::time::sleep(TURN_PAUSE).await,
+                    None => time::sleep(TURN_PAUSE).await,
                 }
             }
         };
-        let waited = tokio::time::timeout(self.cold_deadline, in_turn).await;
+        let waited = time::timeout(self.cold_deadline, in_turn).await;
         waited.unwrap_or(Err(Reason::Unavailable))
     }
 

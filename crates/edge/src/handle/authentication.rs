@@ -1,6 +1,6 @@
 //! What an adapter needs from the edge to authenticate tokens and signatures.
 
-use super::{Edge, is_over};
+use super::Edge;
 use crate::api::{Identity, Reason, Request};
 use crate::cache::Operation;
 use std::net::IpAddr;
@@ -23,9 +23,7 @@ impl Edge {
         if let Some(accepted) = known() {
             return Some(accepted);
         }
-        let mut status = self.status.clone();
-        let ready = status.wait_for(|status| status.ready || is_over(status));
-        let _ = tokio::time::timeout(self.cold_deadline, ready).await;
+        self.ready(self.cold_deadline).await;
         known()
     }
 

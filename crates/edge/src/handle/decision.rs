@@ -32,6 +32,15 @@ pub struct Decision {
 }
 
 impl Decision {
+    /// The account of each limit in the caller's plan.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn accounts(
+        &self,
+    ) -> impl Iterator<Item = &tollgate_core::model::account::AccountId> {
+        let callers = self.principal.iter().map(|it| &it.caller);
+        callers.flat_map(|caller| caller.accounts.iter().map(|account| &account.id))
+    }
+
     /// True if the request may be served.
     #[must_use]
     pub fn is_allowed(&self) -> bool {

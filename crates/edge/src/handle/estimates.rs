@@ -1,21 +1,26 @@
 //! Fetches current estimates for peeks and entitlements, which exist to show what is left.
 
-use super::Edge;
+use super::{Decision, Edge};
 use crate::api::Request;
 use crate::cache::{Attempt, Operation};
 use crate::driver::DriverRequest;
 use crate::principal::Principal;
+use crate::shell::time;
+use futures_channel::oneshot;
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// How long to wait for the issuer's estimates. After that, the edge uses the ones that it has.
 const ESTIMATES_WAIT: Duration = Duration::from_millis(500);
 
 impl Edge {
+    /// Finds a request's caller in the cache, without charging anything or asking the driver.
+    pub(crate) fn identify(&self, request: &Request<'_>) -> Decision {
+        self.attempt(request, Attempt::first(Operation::Identify)).0
+    }
+
     /// Updates the estimates of a request's limits, if its caller is known.
     pub(super) async fn refresh_estimates(&self, request: &Request<'_>) {
-        let (decision, ..) = self.attempt(request, Attempt::first(Operation::Identify));
-        if let Some(principal) = &decision.principal {
+        if let Some(principal) = &self.identify(request).principal {
             self.refresh_estimates_of(principal).await;
         }
     }
@@ -29,7 +34,7 @@ impl Edge {
         let (wake, woken) = oneshot::channel();
         let request = DriverRequest::Estimates { caller, wake };
         if self.driver.try_send(request).is_ok() {
-            let _ = tokio::time::timeout(ESTIMATES_WAIT.min(self.cold_deadline), woken).await;
+            time::timeout(ESTIMATES_WAIT.min(self.cold_deadline), woken).await;
         }
     }
 }

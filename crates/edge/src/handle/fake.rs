@@ -11,11 +11,11 @@ use crate::cells::quota::EdgeCell;
 use crate::cells::share::{End, ShareCell, SlotContacts};
 use crate::principal::credential::HashKeys;
 use crate::principal::{LimitCell, OpenCells, Parts, Plans, Principal};
+use crate::shell::Mailbox;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
 use tollgate_core::base::ids::{Boot, Incarnation, Revision, SessionId, Slot, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::{
@@ -84,14 +84,11 @@ impl FakeEdge {
         cache.set_fresh_at(Mono(1));
         cache.set_open(true);
         let now_ms = Arc::new(AtomicU64::new(1));
-        let (driver, status) = (
-            mpsc::channel(1).0,
-            watch::channel(Status::empty(revision)).1,
-        );
+        let (driver, _) = Mailbox::new(Status::empty(revision));
         let edge = Edge {
             clock: Clock::Manual(now_ms.clone()),
             is_complete: true,
-            ..Edge::new(Arc::new(cache), driver, status, Duration::ZERO)
+            ..Edge::new(Arc::new(cache), driver, Duration::ZERO)
         };
         let state = Mutex::new(State {
             keys: 0,
@@ -236,10 +233,10 @@ impl FakeEdge {
     /// credential is `unavailable`.
     #[must_use]
     pub fn into_edge(self) -> Edge {
-        let status = watch::channel(self.status()).1;
+        let (driver, _) = Mailbox::new(self.status());
         // The shares expire when their deadline is dropped, and there is no driver to keep it.
         Box::leak(Box::new(self.state));
-        Edge::new(self.edge.cache, self.edge.driver, status, Duration::ZERO)
+        Edge::new(self.edge.cache, driver, Duration::ZERO)
     }
 
     /// Refuses the credential with this reason from now on.

@@ -5,6 +5,7 @@ use crate::api::CheckRequest;
 use crate::cache::reservations::ReservationId;
 use crate::cache::{Acquired, Operation};
 use crate::principal::{Charge, Permits, Priced};
+use crate::shell::Runtime;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
@@ -105,7 +106,7 @@ impl InFlight {
             held.cover(&used)
         });
         let lacks_units = lacking.is_some_and(|lacking| !lacking.is_empty());
-        match tokio::runtime::Handle::try_current() {
+        match Runtime::try_current() {
             Ok(runtime) if lacks_units => drop(runtime.spawn(async move {
                 edge.cover(id, &unsettled.priced.principal, &used).await;
                 unsettled.end(&edge, &used);

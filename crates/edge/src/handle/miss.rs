@@ -228,8 +228,8 @@ impl Edge {
                 ask
             }
         };
-        if let Err(error) = self.driver.try_send(ask) {
-            let wake = error.into_inner().into_wake();
+        if let Err(ask) = self.driver.try_send(ask) {
+            let wake = ask.into_wake();
             // While the cluster answers, a full queue is overload and must not count as an outage.
             let is_answered = outcome.stale_ms.is_some_and(|ms| ms < ANSWERS_MS);
             if let Some(wake) = wake.filter(|_| is_answered) {
@@ -262,7 +262,7 @@ impl Edge {
     /// Sends a request that a guessed credential can cause, unless the driver's queue is half full.
     /// Guessing therefore cannot keep other requests out.
     fn send_if_quiet(&self, ask: DriverRequest) -> bool {
-        self.driver.capacity() > self.driver.max_capacity() / 2 && self.driver.try_send(ask).is_ok()
+        self.driver.is_quiet() && self.driver.try_send(ask).is_ok()
     }
 
     fn subject_request(

@@ -19,7 +19,6 @@ mod remote_grants;
 mod seats;
 mod settle;
 mod slow_path;
-mod start;
 #[cfg(test)]
 mod tests;
 
@@ -31,8 +30,8 @@ pub use decision::Decision;
 pub use fake::FakeEdge;
 pub use in_flight::InFlight;
 pub use interim::Interim;
-pub use start::EdgeError;
 
+use crate::api::config::EdgeConfig;
 use crate::api::status::{Left, SessionState, Status};
 use crate::api::{CheckRequest, Outcome};
 use crate::base::clock::Clock;
@@ -41,9 +40,10 @@ use crate::cache::counts::CheckCounts;
 use crate::cache::reservations::{ReservationId, ReserveOptions, SettleError};
 use crate::driver::DriverRequest;
 use crate::principal::Permits;
+use crate::shell::{self, EdgeError, Mailbox, time};
+use futures_channel::oneshot;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::account::{AccountId, Environment, Name};
 use tollgate_core::model::routes::Route;
@@ -56,8 +56,7 @@ use tollgate_wire::tls::Tls;
 #[derive(Clone)]
 pub struct Edge {
     cache: Arc<PrincipalCache>,
-    driver: mpsc::Sender<DriverRequest>,
-    status: watch::Receiver<Status>,
+    driver: Mailbox,
     cold_deadline: Duration,
     clock: Clock,
     /// True inside a [`FakeEdge`], whose cache holds everything there is, so a miss is final.
@@ -67,16 +66,30 @@ pub struct Edge {
 }
 
 impl Edge {
-    fn new(
+    /// Starts an edge, which connects in the background and keeps retrying. Use [`Edge::ready`] to
+    /// wait for it.
+    ///
+    /// Call this inside a tokio runtime that has timers and I/O enabled.
+    ///
+    /// # Errors
+    /// Returns an [`EdgeError`] for a problem on this machine. An unreachable cluster is not an
+    /// error.
+    pub async fn connect(config: EdgeConfig) -> Result<Self, EdgeError> {
+        let (cache, driver, tls) = shell::start(&config).await?;
+        Ok(Self {
+            tls: Some(tls),
+            ..Self::new(cache, driver, config.cold_deadline)
+        })
+    }
+
+    pub(crate) fn new(
         cache: Arc<PrincipalCache>,
-        driver: mpsc::Sender<DriverRequest>,
-        status: watch::Receiver<Status>,
+        driver: Mailbox,
         cold_deadline: Duration,
     ) -> Self {
         Self {
             cache,
             driver,
-            status,
             cold_deadline,
             clock: Clock::System,
             is_complete: false,
@@ -89,9 +102,8 @@ impl Edge {
     /// Returns `false` if that takes longer than `deadline` or the edge has stopped.
     /// [`Edge::status`] then says why.
     pub async fn ready(&self, deadline: Duration) -> bool {
-        let mut status = self.status.clone();
-        let ready = status.wait_for(|status| status.ready || is_over(status));
-        matches!(tokio::time::timeout(deadline, ready).await, Ok(Ok(status)) if status.ready)
+        let is_ready = |status: &Status| (status.ready || is_over(status)).then_some(status.ready);
+        time::timeout(deadline, self.driver.wait_for(is_ready)).await == Some(Some(true))
     }
 
     /// Decides from memory and charges the caller's quotas and rates. An allowed check does not
@@ -229,7 +241,7 @@ impl Edge {
     #[must_use]
     pub fn status(&self) -> Status {
         let now = self.clock.now();
-        let mut status = self.status.borrow().clone();
+        let mut status = self.driver.status();
         status.stale_ms = self.cache.stale_ms(now);
         status.ready = self.cache.is_ready(now);
         status.certificate_expires = self.tls.as_ref().map(Tls::expires);
@@ -250,15 +262,15 @@ impl Edge {
     /// A stopped edge refuses every check as `unavailable`, so the process should exit. The future
     /// never completes for an edge that keeps running or is closed.
     pub async fn failed(&self) -> String {
-        let mut status = self.status.clone();
-        let failed = |status: &Status| matches!(status.session, SessionState::Failed(_));
-        if let Ok(status) = status.wait_for(failed).await
-            && let SessionState::Failed(reason) = &status.session
-        {
-            return reason.clone();
+        let reason = |status: &Status| match &status.session {
+            SessionState::Failed(reason) => Some(reason.clone()),
+            _ => None,
+        };
+        match self.driver.wait_for(reason).await {
+            Some(reason) => reason,
+            // The edge was closed.
+            None => std::future::pending().await,
         }
-        // The edge was closed.
-        std::future::pending().await
     }
 
     /// Shuts down gracefully: stops answering checks, returns all units, reports all usage and
@@ -273,14 +285,7 @@ impl Edge {
             reports: 0,
             closed: false,
         };
-        if self
-            .driver
-            .send(DriverRequest::Close { deadline, done })
-            .await
-            .is_err()
-        {
-            return nothing_known;
-        }
+        (self.driver.send(DriverRequest::Close { deadline, done })).await;
         left.await.unwrap_or(nothing_known)
     }
 }

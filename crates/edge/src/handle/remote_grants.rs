@@ -7,7 +7,7 @@
 use crate::cells::share::ShareCell;
 use crate::driver::DriverRequest;
 use crate::principal::LimitMask;
-use tokio::sync::mpsc;
+use crate::shell::Mailbox;
 use tollgate_core::base::ids::{AskNo, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
@@ -26,12 +26,12 @@ pub(crate) struct RemoteGrant {
 
 /// The grants of one check, at most one for each limit.
 pub(crate) struct RemoteGrants<'a> {
-    driver: &'a mpsc::Sender<DriverRequest>,
+    driver: &'a Mailbox,
     held: Vec<RemoteGrant>,
 }
 
 impl<'a> RemoteGrants<'a> {
-    pub(crate) fn new(driver: &'a mpsc::Sender<DriverRequest>) -> Self {
+    pub(crate) fn new(driver: &'a Mailbox) -> Self {
         let held = Vec::new();
         Self { driver, held }
     }

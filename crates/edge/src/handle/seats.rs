@@ -5,7 +5,8 @@ use crate::api::Request;
 use crate::cache::seats::{SeatStatus, SeatView};
 use crate::driver::{DriverRequest, Seating, Wake};
 use crate::principal::Caller;
-use tokio::sync::oneshot;
+use crate::shell::time;
+use futures_channel::oneshot;
 use tollgate_core::protocol::seats::{SeatId, SeatIntent, seat_user};
 
 impl Edge {
@@ -43,7 +44,7 @@ impl Edge {
         let (wake, woken) = oneshot::channel();
         let ask = self.seat_request(request, caller, SeatIntent::Look, Some(wake));
         if !self.cache.is_silent(caller.slot()) && self.driver.try_send(ask).is_ok() {
-            let _ = tokio::time::timeout(self.cold_deadline, woken).await;
+            time::timeout(self.cold_deadline, woken).await;
         }
         let hash = self.cache.seat_hash(caller, request.user);
         self.cache.seats.get(self.clock.of_checks(), hash, false)

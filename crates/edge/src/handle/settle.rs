@@ -4,9 +4,9 @@ use super::Edge;
 use crate::cache::reservations::{ReservationError, ReservationId, SettleError};
 use crate::driver::{DriverReply, DriverRequest};
 use crate::principal::{Charge, Priced, Principal, Wants};
+use crate::shell::time::{self, Instant};
+use futures_channel::oneshot;
 use std::time::Duration;
-use tokio::sync::oneshot;
-use tokio::time::Instant;
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::account::Name;
 use tollgate_core::model::routes::Measure;
@@ -146,7 +146,7 @@ impl Edge {
     /// Usage that no lease covers does not lower what a quota has left. The reservation therefore
     /// holds each unit as soon as it arrives, so that other requests cannot spend it as well.
     pub(super) async fn cover(&self, id: ReservationId, principal: &Principal, charge: &Charge) {
-        let deadline = Instant::now() + self.cold_deadline;
+        let deadline = time::now() + self.cold_deadline;
         for _ in 0..COVER_ROUNDS_MAX {
             let lacking = self.cache.reservations.with(id, |held| held.cover(charge));
             let wants = lacking.into_iter().flatten().filter_map(|(at, lacking)| {
@@ -169,7 +169,7 @@ impl Edge {
     /// The exact remainder is unknown, so this is a binary search between the local balance and
     /// the issuer's last estimate.
     pub(super) async fn lease_remainder(&self, principal: &Principal, charge: &Charge) {
-        let deadline = Instant::now() + self.cold_deadline;
+        let deadline = time::now() + self.cold_deadline;
         for (index, cell, cost) in principal.limits.charged_quotas(charge) {
             let mut most = cost.min(principal.limits.plan().limits[index].unreserved(cell));
             let mut wanted = most;
@@ -196,7 +196,7 @@ impl Edge {
     /// Asks for a unit of each quota that no issuer has said anything about yet, because the answer
     /// tells how much is left.
     pub(super) async fn fetch_estimates(&self, principal: &Principal) {
-        let deadline = Instant::now() + self.cold_deadline;
+        let deadline = time::now() + self.cold_deadline;
         for _ in principal.limits.plan().quotas.indexes() {
             let accounts = principal.caller.accounts.iter().enumerate();
             let unknown = accounts.filter(|(at, _)| {
@@ -228,7 +228,7 @@ impl Edge {
         {
             return false;
         }
-        let reply = tokio::time::timeout_at(deadline, woken).await;
-        matches!(reply, Ok(Ok(DriverReply::LookAgain)))
+        let reply = time::timeout_at(deadline, woken).await;
+        matches!(reply, Some(Ok(DriverReply::LookAgain)))
     }
 }

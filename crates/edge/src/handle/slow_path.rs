@@ -4,14 +4,14 @@
 
 use super::miss::{Miss, throttled};
 use super::remote_grants::{RemoteGrant, RemoteGrants};
-use super::{Decision, Edge, is_over};
+use super::{Decision, Edge};
 use crate::api::{Outcome, Reason, Request};
 use crate::cache::{Acquired, Attempt, Operation};
 use crate::cells::share::ShareCell;
 use crate::driver::DriverReply;
+use crate::shell::time::{self, Instant};
+use futures_channel::oneshot;
 use std::time::Duration;
-use tokio::sync::oneshot;
-use tokio::time::Instant;
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::catalog::Allowance;
 use tollgate_core::model::share::DIVIDE_MS;
@@ -78,7 +78,7 @@ impl Edge {
         {
             return (decision, Acquired::Nothing);
         }
-        let deadline = Instant::now() + self.cold_deadline;
+        let deadline = time::now() + self.cold_deadline;
         let mut attempt = Attempt::first(operation);
         let (mut shadow_deadline, mut full_deadline) = (None, None);
         loop {
@@ -86,11 +86,9 @@ impl Edge {
             let mut too_fast = None;
             let may_continue = if matches!(miss, Miss::NotReady) {
                 // Pause first, because the published status may be older than the attempt.
-                tokio::time::sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
-                let mut status = self.status.clone();
-                let changed = status.wait_for(|status| status.ready || is_over(status));
-                let result = tokio::time::timeout_at(deadline, changed).await;
-                matches!(result, Ok(Ok(status)) if status.ready)
+                let left = || deadline - time::now();
+                time::sleep(left().min(RETRY_PAUSE)).await;
+                self.ready(left()).await
             } else {
                 let (wake, woken) = oneshot::channel();
                 let share = miss.share();
@@ -100,7 +98,7 @@ impl Edge {
                 let (asked_at, shadow) = (self.clock.now(), miss.shadow());
                 let until = match shadow.is_empty() {
                     true => deadline,
-                    false => *shadow_deadline.get_or_insert_with(|| Instant::now() + SHADOW_WAIT),
+                    false => *shadow_deadline.get_or_insert_with(|| time::now() + SHADOW_WAIT),
                 };
                 let lacking = match &miss {
                     Miss::Share { cell, cost, .. } => Some((cell.clone(), *cost)),
@@ -113,17 +111,17 @@ impl Edge {
                 let outcome = self.ask(request, miss, decision.outcome, Some(wake));
                 let mut reply = match (&lacking, permits) {
                     (Some((cell, _)), Some(permits)) if shadow.is_empty() => {
-                        let full = *full_deadline.get_or_insert_with(|| Instant::now() + FULL_WAIT);
+                        let full = *full_deadline.get_or_insert_with(|| time::now() + FULL_WAIT);
                         self.wait_for_permit(woken, (cell, permits), (full, until))
                             .await
                     }
                     _ => {
-                        let reply = tokio::time::timeout_at(until, woken).await;
-                        reply.ok().and_then(Result::ok)
+                        let reply = time::timeout_at(until, woken).await;
+                        reply.and_then(Result::ok)
                     }
                 };
                 let has_news = matches!(reply, Some(DriverReply::Granted(_)))
-                    || (reply == Some(DriverReply::LookAgain) && Instant::now() < until);
+                    || (reply == Some(DriverReply::LookAgain) && time::now() < until);
                 if !shadow.is_empty() && !has_news {
                     // The request continues without these shadow limits.
                     let would_refuse = is_of_permits
@@ -184,7 +182,7 @@ impl Edge {
                 break;
             }
             if !may_continue {
-                let waited = self.cold_deadline.saturating_sub(deadline - Instant::now());
+                let waited = self.cold_deadline.saturating_sub(deadline - time::now());
                 tracing::debug!(?waited, lacking = %miss, "a check was not served in time");
                 break;
             }
@@ -213,7 +211,7 @@ impl Edge {
     ) -> Option<DriverReply> {
         let mut until = full_deadline;
         loop {
-            if let Ok(reply) = tokio::time::timeout_at(until.min(deadline), &mut woken).await {
+            if let Some(reply) = time::timeout_at(until.min(deadline), &mut woken).await {
                 return reply.ok();
             }
             if cell.is_full(permits) {
@@ -228,7 +226,7 @@ impl Edge {
             if until >= deadline {
                 return None;
             }
-            until = Instant::now() + FULL_POLL;
+            until = time::now() + FULL_POLL;
         }
     }
 
@@ -278,7 +276,7 @@ impl Edge {
                 break;
             }
             // Try again even without a reply, because the principal may have been added anyway.
-            let _ = tokio::time::timeout(self.cold_deadline, woken).await;
+            time::timeout(self.cold_deadline, woken).await;
             decision = decide();
         }
         decision

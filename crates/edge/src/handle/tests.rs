@@ -6,10 +6,10 @@ use crate::base::clock;
 use crate::cache::reservations::{RESERVATION_TTL_MAX, RESERVATIONS_PER_CUSTOMER_MAX};
 use crate::cache::source_limiter::{Source, Suspicion};
 use crate::cells::share::{LACK_NEWS_MS, ShareCell};
-use crate::driver::link::Event;
 use crate::driver::testing::driver;
-use crate::driver::{ASKS_MAX, Driver, DriverReply};
+use crate::driver::{Driver, DriverReply};
 use crate::principal::testing::{OWN, info, limited};
+use crate::shell::{Inbox, Shell};
 use std::net::IpAddr;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::base::time::Mono;
@@ -21,15 +21,20 @@ use tollgate_core::shares::sharer::SharerCell as _;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The edge of this driver, which runs until the sender of events is dropped.
-fn run(driver: Driver) -> (Edge, watch::Receiver<Status>, mpsc::Sender<Event>) {
-    let (cache, status) = driver.outputs();
-    let (asks, events) = driver.spawn();
-    (
-        Edge::new(cache, asks, status.clone(), DEADLINE),
-        status,
-        events,
-    )
+/// The edge of this driver, which runs until the edge is dropped.
+fn run(driver: Driver) -> Edge {
+    Edge::new(driver.cache(), Shell::spawn_alone(driver), DEADLINE)
+}
+
+/// The edge of a driver that does not run, and the requests that the edge sends to it.
+fn without_running(driver: &Driver) -> (Edge, Inbox) {
+    let (mailbox, inbox) = Mailbox::new(driver.status(clock::now()));
+    (Edge::new(driver.cache(), mailbox, DEADLINE), inbox)
+}
+
+async fn has_idle_callers(edge: &Edge, count: usize) -> bool {
+    let has = |status: &Status| (status.resting == count).then_some(());
+    edge.driver.wait_for(has).await.is_some()
 }
 
 fn credential() -> String {
@@ -43,10 +48,10 @@ async fn an_idle_caller_that_fails_open_is_admitted_during_an_outage() {
     driver.add_idle("another", &info);
     info.limits[0].on_unavailable = OnUnavailable::Allow;
     driver.add_idle(&credential, &info);
-    let (edge, mut status, _events) = run(driver);
+    let edge = run(driver);
     let decision = edge.check_or_wait(&CheckRequest::new(&credential)).await;
     assert_eq!(decision.reason(), Reason::Emergency);
-    assert!(status.wait_for(|status| status.resting == 1).await.is_ok());
+    assert!(has_idle_callers(&edge, 1).await);
 }
 
 /// Throttles an address for an hour, so that no test sees its budget refill.
@@ -62,22 +67,17 @@ async fn a_throttled_address_may_look_up_only_callers_that_are_no_guesses() {
     let (credential, mut driver) = (credential(), driver(clock::now(), 600_000));
     driver.add_idle(&credential, &info("k1", &[(OWN, "requests")]));
     driver.outdate_idle("acme");
-    let (cache, status) = driver.outputs();
-    cache.set_accepted(AcceptedCredentials {
+    driver.cache().set_accepted(AcceptedCredentials {
         imported_keys: true,
         anonymous: true,
         ..AcceptedCredentials::default()
     });
-    let (asks, mut asked) = mpsc::channel(ASKS_MAX);
-    let (edge, address) = (
-        Edge::new(cache, asks, status, DEADLINE),
-        [10, 0, 0, 1].into(),
-    );
+    let ((edge, mut asked), address) = (without_running(&driver), [10, 0, 0, 1].into());
     use_up_guesses(&edge, address);
     let mut is_looked_up = |mut request: Request<'_>| {
         request.source = Some(address);
         assert!(!edge.on(&request).admit().is_allowed());
-        driver.looks_up(asked.try_recv().unwrap())
+        driver.looks_up(asked.requests.try_recv().unwrap())
     };
     assert!(is_looked_up(Request::new(&credential)), "it was idle");
     assert!(is_looked_up(Request::new("")));
@@ -97,29 +97,24 @@ async fn a_throttled_address_may_look_up_only_callers_that_are_no_guesses() {
 async fn guesses_from_its_address_do_not_lock_out_an_idle_caller() {
     let (credential, mut driver) = (credential(), driver(clock::now(), 600_000));
     driver.add_idle(&credential, &info("k1", &[(OWN, "requests")]));
-    let (edge, mut status, _events) = run(driver);
-    assert!(status.wait_for(|status| status.resting == 1).await.is_ok());
+    let edge = run(driver);
+    assert!(has_idle_callers(&edge, 1).await);
     let address = IpAddr::from([10, 0, 0, 1]);
     use_up_guesses(&edge, address);
     let check = || edge.check(&CheckRequest::new(&credential).from_source(address));
     assert_eq!(check().reason(), Reason::RateLimited);
-    assert!(status.wait_for(|status| status.resting == 0).await.is_ok());
+    assert!(has_idle_callers(&edge, 0).await);
     assert_eq!(check().reason(), Reason::Unavailable, "units are asked for");
 }
 
 /// An edge that knows the caller `k1` but has no share of its rate, the cell of that rate, and the
 /// requests that the edge sends to its driver.
-fn without_a_share() -> (Edge, ShareCell, mpsc::Receiver<DriverRequest>) {
+fn without_a_share() -> (Edge, ShareCell, Inbox) {
     let (now, info) = (clock::now(), limited("r", "monday"));
     let mut driver = driver(now, 600_000);
-    let (cache, status) = driver.outputs();
-    driver.add(now, cache.hash("k1"), &info);
-    let (asks, asked) = mpsc::channel(ASKS_MAX);
-    (
-        Edge::new(cache, asks, status, DEADLINE),
-        driver.share(&info.limits[0].account),
-        asked,
-    )
+    driver.add(now, driver.cache().hash("k1"), &info);
+    let (edge, asked) = without_running(&driver);
+    (edge, driver.share(&info.limits[0].account), asked)
 }
 
 #[tokio::test]
@@ -131,7 +126,7 @@ async fn a_check_counts_as_demand_once_however_often_it_tries() {
             DriverReply::Unanswered,
             DriverReply::TooFast(7),
         ] {
-            let wake = asked.recv().await.unwrap().into_wake();
+            let wake = asked.requests.recv().await.unwrap().into_wake();
             wake.unwrap().send(reply).unwrap();
         }
     };
@@ -148,13 +143,11 @@ async fn a_full_concurrency_limit_refuses_within_300_ms_and_an_unused_permit_is_
         let mut info = info("k1", &[(OWN, "requests")]);
         info.limits[0].allowance = Allowance::Permits(3);
         let mut driver = driver(clock::now(), 600_000);
-        let (cache, status) = driver.outputs();
-        driver.add(clock::now(), cache.hash("k1"), &info);
+        driver.add(clock::now(), driver.cache().hash("k1"), &info);
         // No driver answers, and the estimate is from the future so that it stays recent.
-        let (asks, _asked) = mpsc::channel(ASKS_MAX);
+        let (edge, _asked) = without_running(&driver);
         let cell = driver.share(&info.limits[0].account);
         cell.tell_in_use(Mono(u64::MAX), in_use_elsewhere);
-        let edge = Edge::new(cache, asks, status, DEADLINE);
         let request = CheckRequest::new("k1");
         let reserved = edge.reserve(&request, RESERVATION_TTL_MAX);
         let ended = tokio::time::timeout(Duration::from_millis(300), reserved).await;
@@ -172,13 +165,13 @@ fn checks_that_do_not_wait_cannot_flood_the_queue() {
     let (request, began) = (CheckRequest::new("k1"), clock::now());
     (0..CHECKS).for_each(|_| assert!(!edge.check(&request).is_allowed()));
     let most = 1 + clock::now().since_ms(began) / LACK_NEWS_MS;
-    let told = std::iter::from_fn(|| asked.try_recv().ok()).count() as u64;
+    let told = std::iter::from_fn(|| asked.requests.try_recv().ok()).count() as u64;
     assert!((1..=most).contains(&told), "{told} of at most {most}");
     assert_eq!(cell.wanted(), CHECKS, "all are demand");
     let larger = request.with_cost(Cost::new(2).unwrap());
     assert!(!edge.check(&larger).is_allowed());
     assert!(matches!(
-        asked.try_recv(),
+        asked.requests.try_recv(),
         Ok(DriverRequest::Share { cost: 2, .. })
     ));
 }

@@ -101,11 +101,6 @@ pub(crate) struct HashKeys {
 }
 
 impl HashKeys {
-    /// Generates random keys.
-    pub(crate) fn draw() -> Result<Self, getrandom::Error> {
-        Ok(Self::new((getrandom::u64()?, getrandom::u64()?)))
-    }
-
     pub(crate) fn new(sip: (u64, u64)) -> Self {
         let word = |number: usize| {
             let mut hasher = SipHasher13::new_with_keys(sip.0, sip.1);

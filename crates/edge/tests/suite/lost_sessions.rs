@@ -7,7 +7,7 @@ use tollgate_core::base::ids::{Boot, Incarnation, Nonce, Seq, SessionId, Units};
 use tollgate_core::model::account::{AccountId, Per};
 use tollgate_core::protocol::command::{Command, Report, SpentLine};
 use tollgate_core::quota::reporter::Checkpoint;
-use tollgate_edge::internals::{Journal, JournalEntry};
+use tollgate_edge::internals::{Journal, JournalFile, JournalEntry};
 use tollgate_edge::{Edge, SessionState};
 
 /// The start number in the journals made here.
@@ -34,7 +34,7 @@ fn report(session: SessionId, boot: Boot, seq: Seq, spent: Vec<SpentLine>) -> Re
     }
 }
 
-fn open_journal(path: &Path) -> Journal {
+fn open_journal(path: &Path) -> Journal<JournalFile> {
     Journal::open(path, &name("c"), &name("e")).unwrap()
 }
 

@@ -4,8 +4,8 @@
 //! Each caller has one account, and each check costs one unit and waits if the edge has none. The
 //! change to the next day's window is in `midnight.rs`.
 
-use super::super::cell::SimCell;
-use super::super::wire::{Resolved, Wire};
+use super::cell::SimCell;
+use super::wire::{Resolved, Wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 //! Like a real edge, the simulated one leases the next day's units during the last minute, at a
 //! different moment for each caller, and reviews them again shortly before midnight.
 
-use super::super::cell::SimCell;
 use super::Figure;
+use super::cell::SimCell;
 use super::edge::{Caller, Edge};
 use super::traffic::Traffic;
 use super::world::{Commit, Setup, World};

@@ -5,6 +5,8 @@
 //! [`super::world`]. There are no faults and no observer, so a measurement can run millions of
 //! checks. Every check costs one unit.
 
+#[allow(dead_code, reason = "parts are unused")]
+mod cell;
 mod demand;
 mod edge;
 mod growth;
@@ -14,6 +16,8 @@ mod log;
 mod midnight;
 mod server;
 mod traffic;
+#[allow(dead_code, reason = "parts are unused")]
+mod wire;
 mod world;
 mod zipf;
 

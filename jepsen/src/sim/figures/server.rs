@@ -1,7 +1,7 @@
 //! The server side of a measurement: one ledger, and one issuer that owns every slot.
 
 use super::super::catalog::name;
-use super::super::wire::{Resolved, Wire};
+use super::wire::{Resolved, Wire};
 use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, Incarnation, LeaseNo, NodeId, Nonce, SessionId, Slot, Units};
 use tollgate_core::base::time::{LedgerTime, Mono};

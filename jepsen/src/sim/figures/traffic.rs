@@ -1,6 +1,6 @@
 //! [`Traffic`] counts the messages between the edges and the servers, and the entries in the log.
 
-use super::super::wire::Wire;
+use super::wire::Wire;
 use std::ops::Sub;
 use tollgate_core::protocol::message::{SlotAnswer, SlotOutcome};
 

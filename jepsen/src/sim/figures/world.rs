@@ -2,12 +2,12 @@
 //! virtual time.
 
 use super::super::rng::Rng;
-use super::super::wire::{Stream, Wire};
 use super::Clock;
 use super::edge::{Edge, Tally};
 use super::log::{Log, Proposal};
 use super::server::Server;
 use super::traffic::Traffic;
+use super::wire::{Stream, Wire};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tollgate_core::base::ids::{Boot, Units};

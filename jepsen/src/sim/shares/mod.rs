@@ -1,20 +1,17 @@
 //! Simulates rate and concurrency limits alongside the quotas and under the same faults.
 //!
-//! `node.rs` drives a divider on each node, and `edge.rs` drives a sharer on each edge. A check
-//! takes from its quotas, rate and permits together or not at all. The [`observer`] is the same
+//! `node.rs` drives a divider on each node, and `holdings.rs` reads the shares of the edges. The [`observer`] is the same
 //! source file that the core's small model of shares uses. [`usable`] checks that the limits can be
 //! used again after all faults have healed.
 
-#[path = "../../../../crates/core/tests/suite/shares/cell.rs"]
-mod cell;
-mod edge;
+mod holdings;
 mod node;
 #[path = "../../../../crates/core/tests/suite/shares/observer.rs"]
 mod observer;
 mod usable;
 mod watch;
 
-pub(super) use edge::{Shares, Wants};
+pub(super) use holdings::{Holdings, Permit};
 pub(super) use observer::Limits;
 pub(super) use usable::Usable;
 pub(super) use watch::Watch;
@@ -28,13 +25,34 @@ const PERMITS: [u64; 4] = [1, 3, 10, 40];
 /// Units an hour of one a second.
 const HOURLY: u64 = 3600;
 
+/// What a check wants of its customer's rate and permits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Wants {
+    /// Units of the rate.
+    pub(super) rate: u64,
+    pub(super) permit: bool,
+}
+
+impl Wants {
+    pub(super) fn draw(rng: &mut Rng, cost: u64) -> Self {
+        Self {
+            rate: u64::from(rng.chance(500)) * cost.min(3),
+            permit: rng.chance(300),
+        }
+    }
+
+    pub(super) fn is_any(self) -> bool {
+        self.rate > 0 || self.permit
+    }
+}
+
 /// What a run knows of rates and permits; one without them has no customer in `limits`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Setup {
     /// Each customer's.
     pub(super) limits: Vec<Limits>,
     /// How long a request with a permit lasts at most.
-    lasts_ms: u64,
+    pub(super) lasts_ms: u64,
 }
 
 impl Setup {

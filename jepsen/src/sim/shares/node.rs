@@ -3,22 +3,20 @@
 
 use super::super::network::Actor;
 use super::super::situations::Situation;
-use super::super::wire::{Asker, Wire};
+use super::super::wire::Asker;
 use super::super::world::{Event, World};
 use tollgate_core::base::ids::Boot;
-use tollgate_core::base::time::{Mono, Received};
+use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::command::Command;
-use tollgate_core::protocol::message::{Shares, SharesOutcome};
+use tollgate_core::protocol::message::{NodeMessage, Shares, SharesOutcome};
 use tollgate_core::shares::divider::{Divider, View};
 
 impl World {
-    /// A boot begins with nothing; in runs without rates it divides nothing. Refunds need a divider
-    /// too, because it notices which edges are gone.
+    /// A boot begins with nothing.
     pub(in super::super) fn begin_dividing(&mut self, number: usize, boot: Boot) {
         let node = &mut self.nodes[number];
-        let is_needed = self.scenario.shares.is_on() || self.scenario.refunds();
-        node.divider = is_needed.then(|| Divider::new(node.id(), boot));
+        node.divider = Some(Divider::new(node.id(), boot));
     }
 
     /// Has a node's divider do something with what the node knows now, and carries out what it wants.
@@ -99,20 +97,6 @@ impl World {
         }
     }
 
-    /// A keepalive was taken in: what its edge holds may live on. The slot table goes before that, for the streams of a
-    /// connection lose nothing, and this network does.
-    pub(in super::super) fn stand(&mut self, number: usize, edge: usize, boot: Boot, sent: Mono) {
-        let mut standing = None;
-        self.divide(number, |divider, received, view| {
-            standing = divider.handle_keepalive(Received(received), view, boot, sent.0);
-        });
-        if let (Some(standing), Some(from)) = (standing, self.nodes[number].boot) {
-            let (me, to) = (Actor::Node(number), Actor::Edge(edge));
-            self.send(me, to, Wire::Routes(self.routes(number)));
-            self.send(me, to, Wire::Standing { from, standing });
-        }
-    }
-
     fn tell_shares(&mut self, number: usize, shares: Shares) {
         for part in &shares.slots {
             let SharesOutcome::Lines(lines) = &part.outcome else {
@@ -123,9 +107,6 @@ impl World {
                 self.watch.decide(self.now, (shares.boot, answer.number));
             }
         }
-        let node = &self.nodes[number];
-        if let (Some(contact), Some(from)) = (node.contacts.get(&shares.boot).copied(), node.boot) {
-            self.send_to_contact(number, contact, Wire::Shares { from, shares });
-        }
+        self.send_to_boot(number, shares.boot, NodeMessage::Shares(shares));
     }
 }

@@ -1,8 +1,7 @@
 //! [`Usable`] checks that, after all faults have healed, a single edge can again get a large part
 //! of each customer's rate and permits.
 
-use super::super::check::{Outcome, Purpose};
-use super::super::edge::Edge;
+use super::super::check::{Check, Outcome, Purpose};
 use super::super::finish::Finish;
 use super::super::world::{Event, World};
 use super::{HOURLY, Wants};
@@ -36,8 +35,7 @@ pub(in super::super) struct Usable {
 impl World {
     /// Asks for the rate and the permits of a customer, or ends the run after the last one.
     pub(in super::super) fn use_shares(&mut self, customer: usize) {
-        let serving = self.edges.iter().filter(|edge| edge.serves());
-        let serving: Vec<usize> = serving.map(|edge| edge.number).collect();
+        let serving = self.serving();
         if customer >= self.scenario.shares.limits.len() || serving.is_empty() {
             return self.end();
         }
@@ -65,12 +63,17 @@ impl World {
         };
         let (customer, edge) = (usable.customer, usable.edge);
         let limits = self.scenario.shares.limits[customer];
-        let Edge {
-            shares, waiting, ..
-        } = &self.edges[edge];
-        let shares = shares.as_ref();
-        let running = shares.map_or(0, |shares| shares.running(customer)) as u64;
-        let waits = waiting.iter().filter(|check| check.wants.permit).count() as u64;
+        let requests = self.edges[edge]
+            .requests
+            .values()
+            .filter_map(|it| it.permit);
+        let running = requests
+            .filter(|permit| permit.customer == customer)
+            .count() as u64;
+        let waits = self.edges[edge]
+            .checks()
+            .filter(|it| it.wants.permit)
+            .count() as u64;
         usable.all_entered |= running * 100 >= limits.permits * DIVIDED_PERCENT;
         while usable.passed.front().is_some_and(|at| at + LOOK_MS < now) {
             usable.passed.pop_front();
@@ -102,15 +105,23 @@ impl World {
         } else {
             limits.permits.saturating_sub(running + waits)
         };
-        let wants = (0..by_rate).map(|_| Wants::new(1, false));
-        for wants in wants.chain((0..by_permit).map(|_| Wants::new(0, true))) {
-            self.check(edge, customer, None, 1, Purpose::Shares, wants);
+        let wants = (0..by_rate).map(|_| Wants {
+            rate: 1,
+            permit: false,
+        });
+        for wants in wants.chain((0..by_permit).map(|_| Wants {
+            rate: 0,
+            permit: true,
+        })) {
+            let mut check = Check::new(customer, None, 1, Purpose::Shares);
+            check.wants = wants;
+            self.check(edge, check);
         }
         self.at(PAUSE_MS, Event::Finish(Finish::Use));
     }
 
     /// A check of [`Self::look_at_shares`] ended.
-    pub(in super::super) fn share_check_ended(&mut self, wants: &Wants, outcome: Outcome) {
+    pub(in super::super) fn share_check_ended(&mut self, wants: Wants, outcome: Outcome) {
         if let Some(usable) = &mut self.usable
             && wants.rate > 0
             && outcome == Outcome::Admitted

@@ -17,8 +17,10 @@ pub(in super::super) type Broken = (usize, &'static str, String);
 #[derive(Default)]
 pub(in super::super) struct Watch {
     customers: Vec<Observer>,
-    /// What issuers were asked for: by which customer's check, and how many units.
-    asked: BTreeMap<(Boot, AskNo), (usize, Units)>,
+    /// Whether each customer has a rate.
+    has_rate: Vec<bool>,
+    /// When issuers granted the asks of checks.
+    decided: BTreeMap<(Boot, AskNo), u64>,
     /// Changes of limits that are in the log: a repeat changes nothing.
     changes: BTreeSet<Name>,
 }
@@ -29,7 +31,10 @@ impl Watch {
         match self.customers.get_mut(customer) {
             Some(observer) => observer.limit(now * MS, limits),
             // They are set up in their order, before anybody can ask.
-            None => self.customers.push(Observer::new(limits)),
+            None => {
+                self.customers.push(Observer::new(limits));
+                self.has_rate.push(limits.rate > 0);
+            }
         }
     }
 
@@ -41,28 +46,31 @@ impl Watch {
         }
     }
 
-    /// An edge passes units by what it holds.
-    pub(super) fn pass(&mut self, now: u64, customer: usize, units: Units) {
-        self.customers[customer].pass(now * MS, units);
+    /// Units of a customer's rate were admitted, and count at this time.
+    pub(in super::super) fn pass(&mut self, at: u64, customer: usize, units: Units) {
+        if units > 0 && self.has_rate.get(customer) == Some(&true) {
+            self.customers[customer].pass(at * MS, units);
+        }
     }
 
-    /// A check asks an issuer.
-    pub(super) fn ask(&mut self, ask: (Boot, AskNo), customer: usize, units: Units) {
-        self.asked.insert(ask, (customer, units));
-    }
-
-    /// An issuer lets a check pass.
+    /// An issuer grants an ask.
     pub(super) fn decide(&mut self, now: u64, ask: (Boot, AskNo)) {
-        if let Some((customer, units)) = self.asked.get(&ask) {
-            self.customers[*customer].decide(now * MS, ask, *units);
+        if !self.customers.is_empty() {
+            self.decided.insert(ask, now);
         }
     }
 
-    /// An edge hears that a check passes.
-    pub(super) fn follow(&mut self, now: u64, ask: (Boot, AskNo)) {
-        if let Some((customer, _)) = self.asked.get(&ask) {
-            self.customers[*customer].follow(now * MS, ask);
+    /// An edge admits a check with a grant, which must be recent and unused. Returns when it was made.
+    pub(super) fn follow(&mut self, now: u64, customer: usize, ask: (Boot, AskNo)) -> Option<u64> {
+        let (observer, decided) = (
+            &mut self.customers[customer],
+            self.decided.get(&ask).copied(),
+        );
+        if let Some(at) = decided {
+            observer.decide(at * MS, ask, 0);
         }
+        observer.follow(now * MS, ask);
+        decided
     }
 
     /// What all edges together may use now of a customer's limits.

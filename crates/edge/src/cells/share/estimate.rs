@@ -180,6 +180,40 @@ impl ShareCell {
         wait_ms.filter(|ms| *ms > 0)
     }
 
+    /// The share that checks may use now, and the number of its contact.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn valid_share(&self) -> Option<(Share, usize)> {
+        use tollgate_counters::{PermitShort, RateShort};
+        let (contacts, now_ns) = (self.contacts.table(), clock::nanos());
+        // No share has that many units, so these attempts take nothing.
+        let (is_void, cap, contact) = match &self.units {
+            Shared::Rate(cell) => {
+                let (taken, seen) = (
+                    cell.try_take(contacts, now_ns, Units::MAX),
+                    cell.read(now_ns),
+                );
+                (
+                    matches!(taken, Err(RateShort::Void)),
+                    seen.cap,
+                    seen.contact,
+                )
+            }
+            Shared::Permits(cell) => {
+                let (taken, seen) = (cell.try_take(contacts, now_ns, Units::MAX), cell.read());
+                (
+                    matches!(taken, Err(PermitShort::Void)),
+                    seen.cap,
+                    seen.contact,
+                )
+            }
+        };
+        let share = Share {
+            cap,
+            ..self.rest().share
+        };
+        contact.filter(|_| !is_void).map(|it| (share, it.number()))
+    }
+
     fn own(&self) -> Own {
         // This first repays what the share can, so the share must be read afterwards.
         let debt = self.debt();

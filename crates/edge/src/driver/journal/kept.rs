@@ -11,7 +11,7 @@ use tollgate_core::protocol::report_date::ReportDate;
 use tollgate_core::quota::reporter::{Checkpoint, JournalRecord};
 
 /// The lines in one part of a checkpoint. A part stays far below the largest record.
-pub(super) const LINES_PER_PART: usize = 4096;
+pub(crate) const LINES_PER_PART: usize = 4096;
 
 /// The contents of a journal that are still needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,13 +29,13 @@ pub struct Kept {
     /// The cluster, once it has had an id. It outlasts sessions.
     pub cluster: Option<KnownCluster>,
     /// The dates of those `reports` that have one.
-    pub(super) dates: BTreeMap<Seq, LedgerTime>,
-    pub(super) partial: Option<Partial>,
+    pub(crate) dates: BTreeMap<Seq, LedgerTime>,
+    pub(crate) partial: Option<Partial>,
 }
 
 /// A checkpoint whose parts are not all there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Partial {
+pub(crate) struct Partial {
     /// The part that comes next, and how many there are.
     next: u32,
     parts: u32,

@@ -3,21 +3,23 @@
 //! The file consists of `tollgate_wire::record` records. Every append is synced before it returns,
 //! so anything that the edge sends afterwards can be recovered. A torn last record is cut off,
 //! because it was never sent. Damage before that is an error, because something that was sent may
-//! be lost. The journal is locked, since two processes with one journal would be two edges with one
-//! identity. `session.rs` and `reports.rs` of the driver decide what is written when.
+//! be lost.
+//!
+//! This module has the format, and a [`Disk`] holds the bytes. `session.rs` and `reports.rs` of the
+//! driver decide what is written when.
 
-mod files;
 mod kept;
+mod queue;
 mod restored;
-pub(super) mod writer;
 
 pub use kept::Kept;
+#[cfg(test)]
+pub(crate) use kept::LINES_PER_PART;
 pub(crate) use kept::entries_of;
+pub(crate) use queue::{Step, Ticket, WriteQueue};
 
-use files::{open_file, sync_folder};
 use serde::{Deserialize, Serialize};
-use std::fs::{File, OpenOptions};
-use std::io::{self, BufReader, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use tollgate_core::base::ids::{Incarnation, Nonce, Seq, SessionId};
 use tollgate_core::base::tagged::{Advisory, Tagged};
@@ -167,67 +169,91 @@ pub enum JournalError {
     TooLong(#[from] RecordTooLong),
 }
 
-/// An open, locked journal file.
+/// Where the bytes of a journal are. Every change must be durable before it returns.
+#[allow(clippy::missing_errors_doc, reason = "each fails if the disk does")]
+pub trait Disk {
+    /// The name of the journal in errors.
+    fn path(&self) -> &Path;
+    /// The bytes from the start, and their number.
+    fn read(&self) -> io::Result<(impl Read, u64)>;
+    /// Adds bytes at the end.
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
+    /// Removes the bytes beyond this size.
+    fn truncate(&mut self, size_bytes: u64) -> io::Result<()>;
+    /// Replaces all bytes. A crash leaves either the old or the new ones.
+    fn replace(&mut self, bytes: &[u8]) -> io::Result<()>;
+    /// Moves the bytes of a lost session to another place, and returns its name.
+    fn move_aside(&mut self, session: SessionId) -> io::Result<PathBuf>;
+}
+
+/// An open journal.
 #[derive(Debug)]
-pub struct Journal {
-    path: PathBuf,
+pub struct Journal<D> {
+    disk: D,
     head: JournalEntry,
-    file: File,
     size_bytes: u64,
     /// The size of the file after the last compaction.
     cut_bytes: u64,
     kept: Kept,
-    /// The lock is held as long as this file is open.
-    _lock: File,
 }
 
-impl Journal {
-    /// Opens or creates this edge's journal, locks it and reads it.
-    ///
-    /// # Errors
-    /// Returns a [`JournalError`]. The file is then unchanged, except that a torn last record may
-    /// have been cut off.
-    pub fn open(path: &Path, cluster: &Name, identity: &Name) -> Result<Self, JournalError> {
-        let failed = |source| JournalError::Io {
-            path: path.to_owned(),
-            source,
-        };
-        let lock = lock(path)?;
-        let file = open_file(path).map_err(failed)?;
-        let head = JournalEntry::Head {
-            cluster: cluster.clone(),
-            identity: identity.clone(),
-        };
-        let (entries, size_bytes) = read(path, &file)?;
-        let on_disk = file.metadata().map_err(failed)?.len();
-        if on_disk > size_bytes {
-            tracing::warn!(
-                journal = %path.display(), from = size_bytes, bytes = on_disk - size_bytes,
-                "removed an incomplete last record from the journal; it had not been sent"
-            );
-            files::truncate(path, size_bytes).map_err(failed)?;
-        }
+impl<D: Disk> Journal<D> {
+    /// Reads this edge's journal, or begins it if the disk is empty.
+    pub(crate) fn load(disk: D, cluster: &Name, identity: &Name) -> Result<Self, JournalError> {
         let mut journal = Self {
-            path: path.to_owned(),
-            head: head.clone(),
-            file,
-            size_bytes,
+            disk,
+            head: JournalEntry::Head {
+                cluster: cluster.clone(),
+                identity: identity.clone(),
+            },
+            size_bytes: 0,
             cut_bytes: 0,
             kept: Kept::default(),
-            _lock: lock,
         };
+        let (bytes, on_disk) = journal.disk.read().map_err(|it| journal.failed(it))?;
+        let (entries, size_bytes) = read(journal.path(), bytes)?;
+        if on_disk > size_bytes {
+            tracing::warn!(
+                journal = %journal.path().display(), from = size_bytes, bytes = on_disk - size_bytes,
+                "removed an incomplete last record from the journal; it had not been sent"
+            );
+            (journal.disk.truncate(size_bytes)).map_err(|it| journal.failed(it))?;
+        }
+        journal.size_bytes = size_bytes;
         match entries.first() {
-            None => {
-                journal.append(&[head])?;
-                sync_folder(path).map_err(failed)?;
-            }
-            Some(first) if *first == head => {}
+            None => journal.append(&[journal.head.clone()])?,
+            Some(first) if *first == journal.head => {}
             Some(first) => return Err(journal.other_owner(first)),
         }
         entries
             .into_iter()
             .for_each(|entry| journal.kept.take(entry));
         Ok(journal)
+    }
+
+    /// Carries out a write that the driver has asked for.
+    pub(crate) fn write(&mut self, steps: Vec<Step>) -> Result<(), JournalError> {
+        let mut entries = Vec::new();
+        for step in steps {
+            match step {
+                Step::Append(entry) => entries.push(entry),
+                Step::PutAside => {
+                    self.append(&std::mem::take(&mut entries))?;
+                    let aside = self.put_aside()?;
+                    tracing::error!(
+                        aside = %aside.display(),
+                        "the journal's session is lost; its usage was moved to a separate file and \
+                         will not be billed"
+                    );
+                }
+            }
+        }
+        self.append(&entries)
+    }
+
+    #[cfg(feature = "simulation")]
+    pub(crate) fn disk(&self) -> &D {
+        &self.disk
     }
 
     /// The contents that are still needed.
@@ -239,7 +265,7 @@ impl Journal {
     /// The path of the file.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.path
+        self.disk.path()
     }
 
     /// Appends entries and blocks until they are on disk. They may be sent after that.
@@ -252,7 +278,8 @@ impl Journal {
             return Ok(());
         }
         let bytes = encode(entries)?;
-        self.write(&bytes).map_err(|source| self.failed(source))?;
+        self.disk.append(&bytes).map_err(|it| self.failed(it))?;
+        self.size_bytes += bytes.len() as u64;
         entries
             .iter()
             .cloned()
@@ -263,9 +290,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Renames the file to `PATH.lost-SESSION`, adding a number if that name exists, and starts a
-    /// new one with only the start number and the cluster. Reports whose fate is unknown are kept
-    /// for operators, and are never sent under another session.
+    /// Moves the file aside, and starts a new one with only the start number and the cluster.
+    /// Reports whose fate is unknown are kept for operators, and are never sent under another session.
     ///
     /// # Errors
     /// Fails in the same cases as [`Journal::append`].
@@ -274,14 +300,7 @@ impl Journal {
             .kept
             .session
             .map_or(SessionId(0), |(session, _)| session);
-        // The journal is locked, so no other process can take the name before the rename.
-        let mut aside = with_suffix(&self.path, &format!(".lost-{session}"));
-        let mut number = 1_u64;
-        while aside.try_exists().map_err(|source| self.failed(source))? {
-            number += 1;
-            aside = with_suffix(&self.path, &format!(".lost-{session}-{number}"));
-        }
-        std::fs::rename(&self.path, &aside).map_err(|source| self.failed(source))?;
+        let aside = (self.disk.move_aside(session)).map_err(|it| self.failed(it))?;
         self.kept.clear_session();
         self.cut()?;
         Ok(aside)
@@ -289,39 +308,19 @@ impl Journal {
 
     /// Rewrites the file with only what must be kept. A crash leaves either the old or the new
     /// file.
-    fn cut(&mut self) -> Result<(), JournalError> {
+    pub(crate) fn cut(&mut self) -> Result<(), JournalError> {
         let mut entries = vec![self.head.clone()];
         entries.extend(self.kept.entries());
         let bytes = encode(&entries)?;
-        let new = with_suffix(&self.path, ".new");
-        let replace = || {
-            let mut file = OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .open(&new)?;
-            file.write_all(&bytes)?;
-            file.sync_all()?;
-            std::fs::rename(&new, &self.path)?;
-            sync_folder(&self.path)?;
-            open_file(&self.path)
-        };
-        self.file = replace().map_err(|source| self.failed(source))?;
+        self.disk.replace(&bytes).map_err(|it| self.failed(it))?;
         self.size_bytes = bytes.len() as u64;
         self.cut_bytes = self.size_bytes;
         Ok(())
     }
 
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all(bytes)?;
-        self.file.sync_data()?;
-        self.size_bytes += bytes.len() as u64;
-        Ok(())
-    }
-
     fn failed(&self, source: io::Error) -> JournalError {
         JournalError::Io {
-            path: self.path.clone(),
+            path: self.path().to_owned(),
             source,
         }
     }
@@ -333,32 +332,17 @@ impl Journal {
         };
         let (found, expected) = (name(found), name(&self.head));
         JournalError::OtherOwner {
-            path: self.path.clone(),
+            path: self.path().to_owned(),
             found,
             expected,
         }
     }
 }
 
-/// Locks a journal. The lock is a separate file, because compaction replaces the journal.
-fn lock(path: &Path) -> Result<File, JournalError> {
-    let lock_path = with_suffix(path, ".lock");
-    match files::try_lock(&lock_path) {
-        Ok(Some(lock)) => Ok(lock),
-        Ok(None) => Err(JournalError::Locked {
-            path: path.to_owned(),
-        }),
-        Err(source) => Err(JournalError::Io {
-            path: lock_path,
-            source,
-        }),
-    }
-}
-
 /// Reads all entries and their total size. Any bytes after that are a torn last record.
-fn read(path: &Path, file: &File) -> Result<(Vec<JournalEntry>, u64), JournalError> {
+fn read(path: &Path, bytes: impl Read) -> Result<(Vec<JournalEntry>, u64), JournalError> {
     let mut entries = Vec::new();
-    let mut reader = RecordReader::new(BufReader::new(file));
+    let mut reader = RecordReader::new(bytes);
     loop {
         let before = reader.offset();
         let payload = match reader.next_record() {
@@ -398,12 +382,3 @@ fn encode(entries: &[JournalEntry]) -> Result<Vec<u8>, JournalError> {
     }
     Ok(bytes)
 }
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
-}
-
-#[cfg(test)]
-mod tests;

@@ -1,0 +1,108 @@
+//! Starts an edge: loads the certificates, opens the journal, and spawns the tasks.
+
+use super::link::run_links;
+use super::{EVENTS_MAX, JournalFile, Mailbox, Shell};
+use crate::api::config::{ConfigError, EdgeConfig};
+use crate::cache::PrincipalCache;
+use crate::driver::Driver;
+use crate::driver::journal::{Journal, JournalError};
+use crate::principal::credential::HashKeys;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tollgate_wire::identity::Role;
+use tollgate_wire::quic::{Endpoint, ListenError};
+use tollgate_wire::tls::{Tls, TlsError};
+
+/// Why an edge cannot start. Retrying does not help with any of these.
+#[derive(Debug, thiserror::Error)]
+pub enum EdgeError {
+    /// The configuration is invalid.
+    #[error("configuration: {0}")]
+    Config(#[from] ConfigError),
+    /// The certificates cannot be loaded.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The certificate belongs to another cluster than the one in the configuration.
+    #[error(
+        "`cluster` is `{configured}`, but the certificate is for {found}: use the certificate of this cluster"
+    )]
+    OtherCluster {
+        /// The cluster in the configuration.
+        configured: String,
+        /// The identity in the certificate.
+        found: String,
+    },
+    /// The journal cannot be opened.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The UDP socket cannot be opened.
+    #[error(transparent)]
+    Socket(#[from] ListenError),
+    /// The operating system's random number generator failed.
+    #[error("the system's random number generator failed: {0}")]
+    Randomness(getrandom::Error),
+}
+
+/// What a handle needs of an edge that is running.
+pub(crate) type Started = (Arc<PrincipalCache>, Mailbox, Tls);
+
+pub(crate) async fn start(config: &EdgeConfig) -> Result<Started, EdgeError> {
+    config.validate()?;
+    let tls = Tls::load((&config.tls).into(), Role::Edge)?;
+    if *tls.identity().cluster() != config.cluster {
+        let (configured, found) = (config.cluster.to_string(), tls.identity().to_string());
+        return Err(EdgeError::OtherCluster { configured, found });
+    }
+    let journal = match config.journal.clone() {
+        Some(path) => {
+            let (cluster, identity) = (config.cluster.clone(), tls.identity().name().clone());
+            let open = move || Journal::open(&path, &cluster, &identity);
+            let opened = tokio::task::spawn_blocking(open).await;
+            Some(opened.map_err(|error| JournalError::Io {
+                path: config.journal.clone().unwrap_or_default(),
+                source: std::io::Error::other(error),
+            })??)
+        }
+        None => None,
+    };
+    spawn(config, tls, journal)
+}
+
+/// This is not `async`, because async functions are compiled again in every program that awaits them.
+fn spawn(
+    config: &EdgeConfig,
+    tls: Tls,
+    journal: Option<Journal<JournalFile>>,
+) -> Result<Started, EdgeError> {
+    let endpoint = Endpoint::dialling(&tls)?;
+    let random = || getrandom::u64().map_err(EdgeError::Randomness);
+    let max_stale_ms = u64::try_from(config.max_stale.as_millis()).unwrap_or(u64::MAX);
+    let hash_keys = HashKeys::new((random()?, random()?));
+    let cache = Arc::new(PrincipalCache::new(hash_keys, max_stale_ms));
+    let kept = journal.as_ref().map(|journal| journal.kept().clone());
+    let driver = Driver::new(config, cache.clone(), kept, random()?);
+    let (events_in, events) = mpsc::channel(EVENTS_MAX);
+    let (shell, mailbox) = Shell::new(driver, events, journal);
+    let mut tasks = JoinSet::new();
+    let (cluster, wanted) = (config.cluster.clone(), shell.dialed.subscribe());
+    tasks.spawn(run_links(cluster, endpoint.clone(), wanted, events_in));
+    let renewed = tls.clone();
+    tasks.spawn(async move {
+        loop {
+            // The macro would skip the `await` if this log level were disabled.
+            let renewal = renewed.renewal().await;
+            tracing::warn!("{renewal}");
+        }
+    });
+    tokio::spawn(async move {
+        let end = shell.run().await;
+        tasks.shutdown().await;
+        endpoint.close("the edge stops").await;
+        if let Some((done, left)) = end {
+            // The caller of `close` may have stopped waiting.
+            let _ = done.send(left);
+        }
+    });
+    Ok((cache, mailbox, tls))
+}
