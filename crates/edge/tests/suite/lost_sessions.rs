@@ -7,7 +7,7 @@ use tollgate_core::base::ids::{Boot, Incarnation, Nonce, Seq, SessionId, Units};
 use tollgate_core::model::account::{AccountId, Per};
 use tollgate_core::protocol::command::{Command, Report, SpentLine};
 use tollgate_core::quota::reporter::Checkpoint;
-use tollgate_edge::internals::{Journal, JournalFile, JournalEntry};
+use tollgate_edge::internals::{Journal, JournalEntry, JournalFile};
 use tollgate_edge::{Edge, SessionState};
 
 /// The start number in the journals made here.

@@ -13,6 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{BasicNode, ServerState};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tollgate_core::base::ids::NodeId;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_http::metrics::Histogram;
@@ -397,8 +398,9 @@ async fn look_after(
 ) {
     let mut failure = store.failure();
     let mut metrics = raft.metrics();
-    // Bytes and index at which a snapshot was asked for last.
-    let (mut asked_bytes, mut asked_index) = (0, 0);
+    // The index of the newest snapshot, and the bytes that had been appended when it appeared.
+    let (mut newest, mut bytes_at_newest) = (0, 0);
+    let mut next_request = Instant::now();
     let mut tick = tokio::time::interval(LOOK_INTERVAL);
     loop {
         tokio::select! {
@@ -409,12 +411,13 @@ async fn look_after(
             _ = failure.changed() => {}
             _ = stopping.wait_for(|stopping| *stopping) => return,
         }
-        let (ended, last, snapshot) = {
+        let (ended, last, applied, snapshot) = {
             let metrics = metrics.borrow_watched();
             let snapshot = metrics.snapshot.map_or(0, |id| id.index);
             (
                 metrics.running_state.clone().err(),
                 metrics.last_log_index.unwrap_or(0),
+                metrics.last_applied.map_or(0, |id| id.index),
                 snapshot,
             )
         };
@@ -430,11 +433,15 @@ async fn look_after(
             return;
         }
         let bytes = store.appended_bytes();
+        if snapshot != newest {
+            (newest, bytes_at_newest, next_request) = (snapshot, bytes, Instant::now());
+        }
+        // A snapshot covers only what has been applied.
+        let entries = applied.saturating_sub(snapshot);
         let intervals = intervals_between_snapshots(store.snapshot_bytes());
         let has_grown = |times: u64| {
             let times = times.saturating_mul(intervals);
-            let entries = last.saturating_sub(snapshot.max(asked_index));
-            bytes - asked_bytes >= settings.snapshot_bytes.saturating_mul(times)
+            bytes - bytes_at_newest >= settings.snapshot_bytes.saturating_mul(times)
                 || entries >= settings.snapshot_entries.saturating_mul(times)
         };
         // A member that is receiving a snapshot needs the log entries after it. If the next
@@ -442,8 +449,12 @@ async fn look_after(
         // takes longer than the log takes to grow.
         let kept = last.saturating_sub(settings.keep_entries);
         let is_needed = || is_one_behind(&metrics.borrow_watched(), kept);
-        if has_grown(1) && (has_grown(settings.put_off_max) || !is_needed()) {
-            (asked_bytes, asked_index) = (bytes, last);
+        let is_due =
+            entries > 0 && has_grown(1) && (has_grown(settings.put_off_max) || !is_needed());
+        // A request is dropped silently while a checkpoint, a backup or another snapshot uses the
+        // store. The snapshot therefore stays due until it exists.
+        if is_due && Instant::now() >= next_request {
+            next_request = Instant::now() + LOOK_INTERVAL;
             if let Err(error) = raft.trigger().snapshot().await {
                 tracing::warn!(%error, "cannot request a snapshot");
             }

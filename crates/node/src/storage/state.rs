@@ -107,8 +107,8 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         Ok(())
     }
 
-    /// Writes a checkpoint and freezes it. Returns `None` if another snapshot is being built and
-    /// `force` is not set.
+    /// Writes a checkpoint and freezes it. Unless `force` is set, it returns `None` while a
+    /// checkpoint, a backup or another snapshot uses the stored state.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let gate = self.shared.gate.clone();
         let gate = if force {

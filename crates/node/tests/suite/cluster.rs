@@ -7,6 +7,7 @@
 )]
 
 use crate::toy;
+use openraft::storage::RaftStateMachine;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -281,6 +282,29 @@ async fn who_leads_next_is_one_that_answers_and_is_not_drained() {
         assert_eq!(heir(&others[1..]).await, Heir { node, is_ready });
         cluster.heal();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_snapshot_that_is_due_while_the_store_is_busy_is_built_afterwards() {
+    let small = RaftSettings {
+        snapshot_entries: 40,
+        keep_entries: 39,
+        ..settings()
+    };
+    let cluster = Cluster::start(1, small).await;
+    cluster.leader_among(&[1]).await;
+    // This freezes the stored state, as a checkpoint or a backup does.
+    let (_, mut state) = cluster.node(1).store.halves();
+    let frozen = state.get_snapshot_builder().await;
+    for _ in 0..60 {
+        cluster.write(1, "k", "v").await;
+    }
+    assert_eq!(cluster.purged_and_snapshot(1), (None, None));
+    drop(frozen);
+    until("the log is purged without further entries", || {
+        cluster.purged_and_snapshot(1).0
+    })
+    .await;
 }
 
 /// Stops a follower, and has the leader purge what it lacks. Gives back the leader, the follower

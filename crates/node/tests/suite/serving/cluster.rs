@@ -98,6 +98,28 @@ impl Cluster {
         this
     }
 
+    /// Three nodes whose logs have lost their beginning, so that a new node needs a snapshot.
+    pub(crate) async fn with_purged_logs() -> Self {
+        let mut this = Self::prepared();
+        this.more_config = "[raft]\nsnapshot_entries = 1001\n";
+        for node in 1..=3 {
+            this.start_node(node).await.unwrap();
+        }
+        this.settled().await;
+        let mut edge = this.edge(1).await;
+        for nonce in 1..=1001 {
+            edge.open_session(nonce).await;
+        }
+        for node in 1..=3 {
+            eventually("the log has lost its beginning", || async {
+                let page = this.metrics(node).await;
+                !page.contains("\ntollgate_raft_first_log_index 0\n")
+            })
+            .await;
+        }
+        this
+    }
+
     /// Waits until every slot has an owner and every view is confirmed.
     pub(crate) async fn settled(&self) {
         for node in self.nodes.keys() {
@@ -234,6 +256,11 @@ impl Cluster {
             .ask(node, "root", "GET", "/admin/v1/status", &[], None)
             .await;
         answer
+    }
+
+    pub(crate) async fn metrics(&self, node: u64) -> String {
+        let (_, page) = self.ask(node, "root", "GET", "/metrics", &[], None).await;
+        page.as_str().unwrap().to_owned()
     }
 
     pub(crate) async fn get(&self, path: &str) -> Value {

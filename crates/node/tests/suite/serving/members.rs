@@ -176,32 +176,7 @@ async fn a_node_that_lives_hands_over_when_it_is_removed_and_stops_for_good() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_joins_by_a_snapshot_says_how_much_of_it_has_come() {
-    let mut cluster = Cluster::prepared();
-    cluster.more_config = "[raft]\nsnapshot_entries = 1100\n";
-    for node in 1..=3 {
-        cluster.start_node(node).await.unwrap();
-    }
-    cluster.settled().await;
-    let mut edge = cluster.edge(1).await;
-    let metrics = async |cluster: &Cluster, node| {
-        let (_, page) = cluster
-            .ask(node, "root", "GET", "/metrics", &[], None)
-            .await;
-        page.as_str().unwrap().to_owned()
-    };
-    for nonce in 1..=1100 {
-        edge.open_session(nonce).await;
-    }
-    // A node keeps the 1,000 entries before its snapshot. If it had applied no more than those when
-    // it built its first snapshot, only the second one purges anything.
-    let mut nonces = 1101..=3000;
-    for node in 1..=3 {
-        let unpurged = "\ntollgate_raft_first_log_index 0\n";
-        while metrics(&cluster, node).await.contains(unpurged) {
-            let nonce = nonces.next().expect("the log loses its beginning");
-            edge.open_session(nonce).await;
-        }
-    }
+    let mut cluster = Cluster::with_purged_logs().await;
     cluster.start_node(4).await.unwrap();
     assert_eq!(add(&cluster, "in", 4).await.0, 200);
     let snapshot = cluster.status(4).await["snapshot"].take();
@@ -209,7 +184,7 @@ async fn a_node_that_joins_by_a_snapshot_says_how_much_of_it_has_come() {
     assert!(bytes > 0, "{snapshot}");
     let whole = json!({ "received_bytes": bytes, "bytes": bytes, "under_way": false });
     assert_eq!(snapshot, whole);
-    let metrics = metrics(&cluster, 4).await;
+    let metrics = cluster.metrics(4).await;
     for (name, value) in [
         ("bytes", bytes),
         ("received_bytes", bytes),

@@ -176,27 +176,6 @@ async fn an_old_node_stops_before_the_entry_that_raises_the_version() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_node_stops_before_a_snapshot_of_a_newer_version() {
-    let mut cluster = Cluster::prepared();
-    cluster.more_config = "[raft]\nsnapshot_entries = 1001\n";
-    for node in 1..=3 {
-        cluster.start_node(node).await.unwrap();
-    }
-    cluster.settled().await;
-    let mut edge = cluster.edge(1).await;
-    for nonce in 1..=1200 {
-        edge.open_session(nonce).await;
-    }
-    for node in 1..=3 {
-        eventually("the log has lost its beginning", || async {
-            let (_, page) = cluster
-                .ask(node, "root", "GET", "/metrics", &[], None)
-                .await;
-            !page
-                .as_str()
-                .unwrap()
-                .contains("\ntollgate_raft_first_log_index 0\n")
-        })
-        .await;
-    }
+    let cluster = Cluster::with_purged_logs().await;
     old_node_joins_only_after_its_upgrade(cluster, "snapshot has cluster version").await;
 }
