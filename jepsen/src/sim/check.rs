@@ -342,7 +342,11 @@ impl World {
         if !is_offline {
             self.check_revoked(edge, customer, read_at);
         }
-        if self.scenario.terms[customer].seats.is_some() && !is_offline && !is_record {
+        // A floating seat can be freed early if ledger time jumps, as it may when clocks are set.
+        let seats = self.scenario.terms[customer].seats;
+        let may_jump = self.scenario.clocks_set.is_some() || self.scenario.leap_gap_ms.is_some();
+        let is_certain = seats.is_some_and(|it| it.idle_ms.is_none() || !may_jump);
+        if is_certain && !is_offline && !is_record {
             self.truth.check_seat(edge, customer, check.user);
         }
         let seen = &mut self.edges[edge].seen;

@@ -47,8 +47,8 @@ impl World {
         let units = (limits[limit].quota * rng.pick(&[10, 50, 200]) / 100).max(2);
         let lasts_ms = rng.pick(&[None, None, Some(1500), Some(10_000)]);
         self.at(gap, Event::Credit);
-        // Credits cannot extend a quota per key.
-        if !catalog::is_of_key(customer, limit) {
+        // Credits cannot extend a quota per key, or a shadow limit.
+        if !catalog::is_of_key(customer, limit) && !self.scenario.is_shadow((customer, limit)) {
             self.story.tell(self.now, || {
                 let (customer, meter) = (catalog::customer(customer), METERS[limit]);
                 format!("* {customer} is to get a credit of {units} {meter} for {lasts_ms:?} ms")

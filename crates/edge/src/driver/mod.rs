@@ -237,7 +237,10 @@ impl Driver {
         }
         (self.timeout, self.has_input) = (Mono(u64::MAX), true);
         self.catalog.tell_ledger_time(now);
-        self.with_callers(now, Callers::roll_due);
+        // An edge that is closing must not lease units for a window that it will not see.
+        if self.closing.is_none() {
+            self.with_callers(now, Callers::roll_due);
+        }
         self.leases.repeat_wants(now, &self.links);
         if now >= self.passes.due_at() {
             self.make_pass(now);

@@ -88,7 +88,7 @@ impl Edge {
                 // Pause first, because the published status may be older than the attempt.
                 let left = || deadline - time::now();
                 time::sleep(left().min(RETRY_PAUSE)).await;
-                self.ready(left()).await
+                self.ready(left()).await && !left().is_zero()
             } else {
                 let (wake, woken) = oneshot::channel();
                 let share = miss.share();
