@@ -131,6 +131,18 @@ impl Driver {
         }
     }
 
+    /// The cache that this driver fills, for the edge's handle.
+    pub(crate) fn cache(&self) -> Arc<PrincipalCache> {
+        self.cache.clone()
+    }
+
+    /// Returns the write of the start number before it is due, so that a shell can find out at once
+    /// whether the journal is writable.
+    pub(crate) fn poll_first_write(&mut self) -> Option<Output> {
+        self.session.write_start(&mut self.reports);
+        self.reports.poll_write()
+    }
+
     /// Handles a request from a check or a handle.
     pub(crate) fn handle_request(&mut self, now: Mono, request: DriverRequest) {
         self.has_input = true;

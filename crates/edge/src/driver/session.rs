@@ -199,6 +199,12 @@ impl Session {
         };
     }
 
+    /// Queues the write of the start number, unless that was done before.
+    pub(super) fn write_start(&mut self, reports: &mut Reports) -> Ticket {
+        let write = || reports.append(JournalEntry::Start(self.nonce));
+        *self.ticket.get_or_insert_with(write)
+    }
+
     /// Sends the request to open the session, or the daily sign of life, if it is due.
     pub(super) fn pump(&mut self, now: Mono, links: &mut Links, reports: &mut Reports) {
         let nonce = self.nonce;
@@ -209,11 +215,13 @@ impl Session {
         {
             *said_at = now;
         }
+        if !self.is_opening() {
+            return;
+        }
+        let ticket = self.write_start(reports);
         let Phase::Opening { session, asked } = &mut self.phase else {
             return;
         };
-        let write = || reports.append(JournalEntry::Start(nonce));
-        let ticket = *self.ticket.get_or_insert_with(write);
         let is_due = asked.is_none_or(|(_, at)| now.since_ms(at) >= OPEN_AGAIN_MS);
         if is_due
             && reports.is_written(ticket)

@@ -88,8 +88,4 @@ impl Driver {
     pub(crate) fn share(&self, account: &AccountId) -> ShareCell {
         self.rates.sharer().cell(account).unwrap().clone()
     }
-
-    pub(crate) fn cache(&self) -> Arc<PrincipalCache> {
-        self.cache.clone()
-    }
 }

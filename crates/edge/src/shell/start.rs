@@ -4,8 +4,8 @@ use super::link::run_links;
 use super::{EVENTS_MAX, JournalFile, Mailbox, Shell};
 use crate::api::config::{ConfigError, EdgeConfig};
 use crate::cache::PrincipalCache;
-use crate::driver::Driver;
-use crate::driver::journal::{Journal, JournalError};
+use crate::driver::journal::{Journal, JournalError, Kept};
+use crate::driver::{Driver, Output};
 use crate::principal::credential::HashKeys;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -54,34 +54,56 @@ pub(crate) async fn start(config: &EdgeConfig) -> Result<Started, EdgeError> {
         let (configured, found) = (config.cluster.to_string(), tls.identity().to_string());
         return Err(EdgeError::OtherCluster { configured, found });
     }
-    let journal = match config.journal.clone() {
+    let (driver, journal) = match config.journal.clone() {
         Some(path) => {
-            let (cluster, identity) = (config.cluster.clone(), tls.identity().name().clone());
-            let open = move || Journal::open(&path, &cluster, &identity);
-            let opened = tokio::task::spawn_blocking(open).await;
-            Some(opened.map_err(|error| JournalError::Io {
-                path: config.journal.clone().unwrap_or_default(),
-                source: std::io::Error::other(error),
-            })??)
+            let (config, identity) = (config.clone(), tls.identity().name().clone());
+            let failed = {
+                let path = path.clone();
+                |error| JournalError::Io {
+                    path,
+                    source: std::io::Error::other(error),
+                }
+            };
+            let resume = move || resume(&config, Journal::open(&path, &config.cluster, &identity)?);
+            tokio::task::spawn_blocking(resume)
+                .await
+                .map_err(failed)??
         }
-        None => None,
+        None => (new_driver(config, None)?, None),
     };
-    spawn(config, tls, journal)
+    spawn(config, tls, driver, journal)
+}
+
+/// Creates the driver of a journal, and blocks until its start number is on disk.
+fn resume(
+    config: &EdgeConfig,
+    mut journal: Journal<JournalFile>,
+) -> Result<(Driver, Option<Journal<JournalFile>>), EdgeError> {
+    let mut driver = new_driver(config, Some(journal.kept().clone()))?;
+    if let Some(Output::Write(steps)) = driver.poll_first_write() {
+        journal.write(steps)?;
+        driver.handle_written(Ok(()));
+    }
+    Ok((driver, Some(journal)))
+}
+
+fn new_driver(config: &EdgeConfig, kept: Option<Kept>) -> Result<Driver, EdgeError> {
+    let random = || getrandom::u64().map_err(EdgeError::Randomness);
+    let max_stale_ms = u64::try_from(config.max_stale.as_millis()).unwrap_or(u64::MAX);
+    let hash_keys = HashKeys::new((random()?, random()?));
+    let cache = Arc::new(PrincipalCache::new(hash_keys, max_stale_ms));
+    Ok(Driver::new(config, cache, kept, random()?))
 }
 
 /// This is not `async`, because async functions are compiled again in every program that awaits them.
 fn spawn(
     config: &EdgeConfig,
     tls: Tls,
+    driver: Driver,
     journal: Option<Journal<JournalFile>>,
 ) -> Result<Started, EdgeError> {
     let endpoint = Endpoint::dialling(&tls)?;
-    let random = || getrandom::u64().map_err(EdgeError::Randomness);
-    let max_stale_ms = u64::try_from(config.max_stale.as_millis()).unwrap_or(u64::MAX);
-    let hash_keys = HashKeys::new((random()?, random()?));
-    let cache = Arc::new(PrincipalCache::new(hash_keys, max_stale_ms));
-    let kept = journal.as_ref().map(|journal| journal.kept().clone());
-    let driver = Driver::new(config, cache.clone(), kept, random()?);
+    let cache = driver.cache();
     let (events_in, events) = mpsc::channel(EVENTS_MAX);
     let (shell, mailbox) = Shell::new(driver, events, journal);
     let mut tasks = JoinSet::new();

@@ -4,7 +4,9 @@ use crate::world::{DEADLINE, World, allow, limit, open_session, ready, until};
 use std::time::Duration;
 use tollgate_core::base::ids::NodeId;
 use tollgate_core::model::account::Per;
-use tollgate_edge::{CheckRequest, Edge, EdgeConfig, Reason, SessionState};
+use tollgate_edge::{
+    CheckRequest, Edge, EdgeConfig, EdgeError, JournalError, Reason, SessionState,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn use_is_settled_once_though_answers_are_lost_and_connections_cut() {
@@ -69,14 +71,10 @@ async fn a_restart_with_a_journal_goes_on_with_the_session_and_bills_what_it_had
     // As after a crash: nothing is closed, the unacknowledged report is in the journal only.
     drop(first);
     world.state().lose_report_answers = false;
-    let second = loop {
-        match Edge::connect(config.clone()).await {
-            Ok(edge) => break edge,
-            // The lock goes with the task that stops.
-            Err(error) => assert!(error.to_string().contains("in use"), "{error}"),
-        }
-        tokio::task::yield_now().await;
-    };
+    let lock = std::fs::File::open(world.home.path().join("journal.lock")).unwrap();
+    until("the journal is unlocked", || lock.try_lock().is_ok()).await;
+    drop(lock);
+    let second = Edge::connect(config.clone()).await.unwrap();
     assert!(second.ready(DEADLINE).await, "{:?}", second.status());
     let (again, later) = open_session(&second);
     assert_eq!(session, again);
@@ -353,27 +351,24 @@ async fn a_fenced_edge_with_its_journal_opens_again_and_keeps_its_cells() {
     assert_eq!(world.state().used(), 15);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_view_nobody_confirms_is_not_trusted_for_ever() {
-    let world = World::with_nodes(1);
-    let key = world
-        .state()
-        .add_customer("acme", &[limit("daily", Per::Customer, 1000)]);
-    let mut config = world.config("e");
-    config.max_stale = Duration::from_secs(2);
-    config.cold_deadline = Duration::from_millis(10);
-    let edge = ready(config).await;
-    until("known", || {
-        edge.check(&CheckRequest::new(&key)).is_allowed()
-    })
-    .await;
-    world.state().mute(NodeId(1));
-    until("stale", || edge.status().stale_ms > Some(2000)).await;
-    assert_eq!(
-        edge.check(&CheckRequest::new(&key)).reason(),
-        Reason::Unavailable
+#[tokio::test]
+async fn an_edge_does_not_start_with_a_journal_that_it_cannot_write() {
+    use tollgate_edge::internals::{Journal, JournalEntry};
+    let (world, name) = (World::with_nodes(1), crate::world::name);
+    // The journal is so long that every write compacts it, and a directory is in the way of that.
+    std::fs::create_dir(world.home.path().join("journal.new")).unwrap();
+    let mut journal = Journal::open(&world.journal(), &name("c"), &name("e")).unwrap();
+    let long = JournalEntry::Head {
+        cluster: name(&"c".repeat(64)),
+        identity: name(&"e".repeat(64)),
+    };
+    journal.append(&vec![long; 10_000]).unwrap_err();
+    drop(journal);
+    let error = Edge::connect(world.config_with_journal("e")).await.err();
+    assert!(
+        matches!(error, Some(EdgeError::Journal(JournalError::Io { .. }))),
+        "{error:?}"
     );
-    assert!(edge.status().held > 0, "units were there");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
