@@ -67,8 +67,8 @@ fn every_ignored_test_runs_in_the_step_that_it_names() {
 #[test]
 fn a_step_with_another_filter_or_binary_does_not_count() {
     let step = crate::steps::named("guesses").unwrap();
-    assert!(runs(step, "crates/edge/tests/suite/guessing.rs"));
-    assert!(!runs(step, "crates/edge/tests/suite/leases.rs"));
-    assert!(!runs(step, "crates/edge/tests/processes/guessing.rs"));
-    assert!(!runs(step, "crates/edge/src/guessing.rs"));
+    assert!(runs(step, "jepsen/tests/suite/edge/guessing.rs"));
+    assert!(!runs(step, "jepsen/tests/suite/edge/leases.rs"));
+    assert!(!runs(step, "jepsen/tests/processes/edge/guessing.rs"));
+    assert!(!runs(step, "jepsen/src/edge/guessing.rs"));
 }

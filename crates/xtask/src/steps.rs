@@ -300,7 +300,7 @@ pub(crate) const FULL: &[Step] = &[
             "suite",
             "--",
             "--ignored",
-            "guessing::",
+            "edge::guessing::",
         ],
         ..TESTS
     },

@@ -324,7 +324,7 @@ pub(super) fn is_of_key(customer: usize, limit: usize) -> bool {
     per(customer, limit) == Per::Key
 }
 
-fn admin(number: u64, change: Change) -> Command {
+pub(super) fn admin(number: u64, change: Change) -> Command {
     Command::Admin(Box::new(AdminCommand {
         principal: name("simulator"),
         idempotency_key: Some(name(&format!("change-{number}"))),

@@ -3,7 +3,10 @@
 //! It has the same nodes, real edges and network as a seed. Its catalog comes from a file, and the
 //! observer is off, because that knows only the catalogs that seeds have.
 
+mod faults;
+
 use super::catalog;
+use super::edge::Leaving;
 use super::network::Actor;
 use super::scenario::Scenario;
 use super::script::Script;
@@ -11,12 +14,13 @@ use super::story::{Detail, Story};
 use super::world::World;
 use std::cell::Cell;
 use std::rc::Rc;
-use tollgate_core::base::ids::Slot;
+use tollgate_core::base::ids::{Slot, Units};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::protocol::admin::Item;
+use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::item::ItemView;
-use tollgate_edge::Edge;
+use tollgate_edge::{Edge, Left};
 
 /// The longest that anything is waited for, in virtual ms.
 const PATIENCE_MS: u64 = 120_000;
@@ -36,8 +40,21 @@ impl Cluster {
     /// Panics if the catalog is invalid.
     #[must_use]
     pub fn start(edges: usize, catalog: &str) -> Self {
-        let story = Story::new(Detail::Verdict);
-        let world = World::new(Scenario::scripted(edges), Script::default(), story);
+        Self::of(Scenario::scripted(edges), catalog)
+    }
+
+    /// Like [`Cluster::start`], but the cluster is ready at this ledger time.
+    #[must_use]
+    pub fn start_at(time: LedgerTime, edges: usize, catalog: &str) -> Self {
+        let mut scenario = Scenario::scripted(edges);
+        scenario.clocks.begin = time.0 - 2 * START_MS;
+        let mut cluster = Self::of(scenario, catalog);
+        cluster.run_for(time.since_ms(cluster.time()));
+        cluster
+    }
+
+    fn of(scenario: Scenario, catalog: &str) -> Self {
+        let world = World::new(scenario, Script::default(), Story::new(Detail::Verdict));
         let mut cluster = Self { world, keys: 0 };
         cluster.apply(catalog);
         cluster.run_for(START_MS);
@@ -58,20 +75,30 @@ impl Cluster {
                 self.world.slots.insert(Slot::of(id.as_str()));
             }
         }
-        self.commit(items.items);
+        self.commit(Change::Apply { items: items.items });
     }
 
     /// Creates a key for a license of a customer, and returns its credential.
     pub fn add_key(&mut self, customer: &str, license: &str) -> String {
-        self.keys += 1;
-        let key = catalog::compose_key(customer, self.keys);
-        self.commit(vec![catalog::key_item(key.key, catalog::name(license))]);
-        key.text
+        self.add_keys(customer, license, 1).remove(0)
     }
 
-    fn commit(&mut self, items: Vec<Item>) {
-        let change = self.world.next_change();
-        self.world.raft.ask(catalog::command(change, items));
+    /// Creates several keys in one change.
+    pub fn add_keys(&mut self, customer: &str, license: &str, count: usize) -> Vec<String> {
+        let create = |number| {
+            let key = catalog::compose_key(customer, self.keys + number);
+            (catalog::key_item(key.key, catalog::name(license)), key.text)
+        };
+        let (items, credentials) = (1..=count).map(create).unzip();
+        self.keys += count;
+        self.commit(Change::Apply { items });
+        credentials
+    }
+
+    /// Makes an administrator's change, and runs until it is committed.
+    pub fn commit(&mut self, change: Change) {
+        let number = self.world.next_change();
+        self.world.raft.ask(catalog::admin(number, change));
         self.run_until(|world| world.raft.all_asked_are_committed());
     }
 
@@ -79,6 +106,12 @@ impl Cluster {
     #[must_use]
     pub fn now(&self) -> u64 {
         self.world.now
+    }
+
+    /// What the nodes' wall clocks show.
+    #[must_use]
+    pub fn time(&self) -> LedgerTime {
+        self.world.scenario.clocks.read(self.world.now, 0)
     }
 
     /// Lets time pass.
@@ -111,14 +144,26 @@ impl Cluster {
         edge: usize,
         work: impl AsyncFnOnce(Edge) -> T + 'static,
     ) -> Rc<Cell<Option<T>>> {
-        let (handle, result) = (self.with(edge, Clone::clone), Rc::new(Cell::new(None)));
+        let handle = self.with(edge, Clone::clone);
+        let result = self.add_task(edge, work(handle));
+        self.world.run_edge(edge);
+        result
+    }
+
+    /// Adds a task and polls it once, without letting the edge's driver run.
+    fn add_task<T: 'static>(
+        &mut self,
+        edge: usize,
+        work: impl Future<Output = T> + 'static,
+    ) -> Rc<Cell<Option<T>>> {
+        let result = Rc::new(Cell::new(None));
         let slot = Rc::clone(&result);
         let work = async move {
-            slot.set(Some(work(handle).await));
+            slot.set(Some(work.await));
             None
         };
         self.world.edges[edge].spawn(Box::pin(work), None);
-        self.world.run_edge(edge);
+        self.world.poll_newest_task(edge, self.world.now);
         result
     }
 
@@ -131,9 +176,37 @@ impl Cluster {
         edge: usize,
         work: impl AsyncFnOnce(Edge) -> T + 'static,
     ) -> T {
-        let result = self.spawn(edge, work);
-        self.run_until(|_| Rc::strong_count(&result) == 1);
-        result.take().expect("the edge has ended")
+        self.wait_for_all(edge, [work]).remove(0)
+    }
+
+    /// Like [`Cluster::wait`], for tasks that all begin at the same moment.
+    ///
+    /// # Panics
+    /// Panics in the same cases.
+    pub fn wait_for_all<T: 'static>(
+        &mut self,
+        edge: usize,
+        tasks: impl IntoIterator<Item = impl AsyncFnOnce(Edge) -> T + 'static>,
+    ) -> Vec<T> {
+        let handle = self.with(edge, Clone::clone);
+        let results: Vec<_> = (tasks.into_iter())
+            .map(|work| self.add_task(edge, work(handle.clone())))
+            .collect();
+        self.world.run_edge(edge);
+        self.run_until(|_| results.iter().all(|it| Rc::strong_count(it) == 1));
+        let results = results.iter().map(|it| it.take());
+        results.map(|it| it.expect("the edge has ended")).collect()
+    }
+
+    /// Shuts an edge down gracefully. It starts again a moment later.
+    ///
+    /// # Panics
+    /// Panics if the edge is not running.
+    pub fn close(&mut self, edge: usize) -> Left {
+        self.world.edges[edge].leaving = Leaving::Draining;
+        self.world.run_edge(edge);
+        self.run_until(|world| world.edges[edge].left.is_some());
+        self.world.edges[edge].left.take().expect("it has closed")
     }
 
     /// Uses the handle of an edge without waiting.
@@ -150,6 +223,20 @@ impl Cluster {
     /// Cuts an edge off from all nodes for a while.
     pub fn cut_off(&mut self, edge: usize, ms: u64) {
         self.world.cut_edge(edge, ms);
+    }
+
+    /// The units that issuers hold and have not leased to an edge.
+    #[must_use]
+    pub fn pooled(&self) -> Units {
+        let issuers = self.world.nodes.iter().flat_map(|node| &node.issuer);
+        issuers.map(|issuer| issuer.pooled()).sum()
+    }
+
+    /// The number of accounts of rates that issuers remember.
+    #[must_use]
+    pub fn rate_accounts(&self) -> usize {
+        let dividers = self.world.nodes.iter().flat_map(|node| &node.divider);
+        dividers.map(|divider| divider.accounts()).sum()
     }
 
     /// The replica that is furthest ahead.

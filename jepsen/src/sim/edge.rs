@@ -23,7 +23,7 @@ use std::time::Duration;
 use tollgate_core::base::ids::{AskNo, NodeId};
 use tollgate_core::base::time::Mono;
 use tollgate_edge::simulation::{Action, LinkEvent, LinkOutput, SimulatedEdge};
-use tollgate_edge::{EdgeConfig, NodeConfig, TlsConfig};
+use tollgate_edge::{EdgeConfig, Left, NodeConfig, TlsConfig};
 
 /// How often an edge sends keepalives.
 pub(super) const KEEPALIVE_MS: u64 = 1000;
@@ -102,6 +102,8 @@ pub(super) struct Edge {
     /// It crashes while it writes its next report.
     pub(super) crashes_at_next_write: bool,
     pub(super) leaving: Leaving,
+    /// The result of its graceful shutdown, until it starts again.
+    pub(super) left: Option<Left>,
 }
 
 impl Edge {
@@ -463,6 +465,7 @@ impl World {
                     }
                     false => self.crash_edge(number),
                 }
+                self.edges[number].left = Some(left);
                 self.start_edge_later(number, 500);
             }
         }

@@ -2,7 +2,7 @@
 //! messages.
 
 use super::rng::Rng;
-use super::wire::Stream;
+use super::wire::{Stream, Wire};
 use std::fmt;
 
 /// A process that sends and receives.
@@ -51,6 +51,8 @@ impl Profile {
 /// The state of the links between all simulated processes.
 pub(super) struct Network {
     pub(super) profile: Profile,
+    /// Picks messages that are always lost, for scripted tests.
+    pub(super) loses: Option<fn(&Wire) -> bool>,
     nodes: usize,
     actors: usize,
     /// How many cuts forbid each direction.
@@ -66,6 +68,7 @@ impl Network {
         let actors = nodes + edges;
         Self {
             profile,
+            loses: None,
             nodes,
             actors,
             cuts: vec![0; actors * actors],
@@ -99,6 +102,7 @@ impl Network {
     /// Everything reaches everything again, without faults.
     pub(super) fn heal(&mut self) {
         self.cuts.fill(0);
+        self.loses = None;
         self.profile = Profile::CLEAN;
     }
 

@@ -513,6 +513,9 @@ impl World {
         let (Some(_), Some(to_start)) = (self.start_of(from), self.start_of(to)) else {
             return;
         };
+        if self.network.loses.is_some_and(|loses| loses(&wire)) {
+            return;
+        }
         let Some(wire) = self.hold_back(from, (to, to_start), wire) else {
             return;
         };

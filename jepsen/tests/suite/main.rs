@@ -6,5 +6,6 @@
 mod chaos_checker;
 #[cfg(feature = "chaos")]
 mod chaos_schedule;
+mod edge;
 mod sim;
 mod sim_planted;

@@ -5,7 +5,7 @@ use crate::api::{Cost, Identity, Reason, Request};
 use crate::base::clock;
 use crate::cache::reservations::{RESERVATION_TTL_MAX, RESERVATIONS_PER_CUSTOMER_MAX};
 use crate::cache::source_limiter::{Source, Suspicion};
-use crate::cells::share::{LACK_NEWS_MS, ShareCell};
+use crate::cells::share::ShareCell;
 use crate::driver::testing::driver;
 use crate::driver::{Driver, DriverReply};
 use crate::principal::testing::{OWN, info, limited};
@@ -161,12 +161,14 @@ async fn a_full_concurrency_limit_refuses_within_300_ms_and_an_unused_permit_is_
 #[test]
 fn checks_that_do_not_wait_cannot_flood_the_queue() {
     const CHECKS: u64 = 2000;
-    let (edge, cell, mut asked) = without_a_share();
-    let (request, began) = (CheckRequest::new("k1"), clock::now());
+    let (mut edge, cell, mut asked) = without_a_share();
+    edge.clock = clock::Clock::Manual(Arc::new(clock::now().0.into()));
+    let request = CheckRequest::new("k1");
     (0..CHECKS).for_each(|_| assert!(!edge.check(&request).is_allowed()));
-    let most = 1 + clock::now().since_ms(began) / LACK_NEWS_MS;
-    let told = std::iter::from_fn(|| asked.requests.try_recv().ok()).count() as u64;
-    assert!((1..=most).contains(&told), "{told} of at most {most}");
+    assert_eq!(
+        std::iter::from_fn(|| asked.requests.try_recv().ok()).count(),
+        1
+    );
     assert_eq!(cell.wanted(), CHECKS, "all are demand");
     let larger = request.with_cost(Cost::new(2).unwrap());
     assert!(!edge.check(&larger).is_allowed());

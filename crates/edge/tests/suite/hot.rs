@@ -1,7 +1,6 @@
-//! Tests of one caller that many threads check at once, against real issuers.
+//! Tests of checks against real issuers that need real threads or the real allocator.
 
-use crate::rates::rate;
-use crate::world::{DEADLINE, World, limit};
+use crate::world::{DEADLINE, World, limit, rate, until};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tollgate_core::base::ids::Units;
@@ -105,9 +104,6 @@ async fn a_hot_caller_gets_all_of_its_quota_and_not_a_unit_more() {
 async fn a_hot_caller_gets_all_of_its_rate_and_never_more() {
     const PER_SECOND: Units = 1_000_000;
     const BURST: Units = 2_000_000_000;
-    /// After this long without an admitted check the bucket is empty. It refills less than one
-    /// check in that time.
-    const REFUSED_FOR: Duration = Duration::from_millis(500);
     let world = World::with_nodes(1);
     // The bucket of a new epoch begins empty.
     let filled = Duration::from_secs(BURST / PER_SECOND + 1);
@@ -128,17 +124,59 @@ async fn a_hot_caller_gets_all_of_its_rate_and_never_more() {
         cost: Cost::new(100 * COST).unwrap(),
         ..CheckRequest::new(&key)
     };
-    let mut admitted_at = Instant::now();
-    while admitted_at.elapsed() < REFUSED_FOR {
+    let most = || {
+        let refilled = u128::from(PER_SECOND) * began.elapsed().as_nanos() / 1_000_000_000;
+        BURST + Units::try_from(refilled).unwrap()
+    };
+    loop {
         if edge.check_or_wait(&large).await.is_allowed() {
             admitted += 100 * COST;
-            admitted_at = Instant::now();
+        } else if admitted >= most() / 100 * 99 {
+            break;
         }
+        assert!(
+            admitted <= most() && began.elapsed() < DEADLINE,
+            "{admitted} of {}",
+            most()
+        );
     }
-    let refilled = u128::from(PER_SECOND) * began.elapsed().as_nanos() / 1_000_000_000;
-    let most = BURST + Units::try_from(refilled).unwrap();
-    assert!(admitted <= most, "{admitted} of {most}");
-    assert!(admitted >= most / 100 * 99, "{admitted} of {most}");
     assert!(edge.close(DEADLINE).await.is_nothing());
     assert_eq!(settled(&world), [admitted; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_allowed_check_allocates_nothing() {
+    let world = World::with_nodes(1);
+    let one = [
+        limit("daily", Per::Customer, 100_000),
+        limit("own", Per::Key, 100_000),
+    ];
+    let two = [one[0].clone(), limit("more", Per::License, 100_000)];
+    let acme = world.state().add_customer("acme", &one);
+    let bolt = world.state().add_customer("bolt", &two);
+    // Shares the customer's cell with the key before, so its cells lie in two places.
+    let other = world.state().add_key("acme");
+    let keys = [acme, bolt, other];
+    let edge = world.edge("e").await;
+    let ten = Cost::new(10).unwrap();
+    for key in &keys {
+        // Also makes what this thread keeps.
+        let request = CheckRequest::new(key).with_cost(ten);
+        assert!(edge.check_or_wait(&request).await.is_allowed());
+    }
+    for key in &keys {
+        let request = CheckRequest::new(key);
+        until("units are here", || edge.check(&request).is_allowed()).await;
+        let mut allowed = [false; 2];
+        let counted = allocation_counter::measure(|| {
+            let decision = edge.check(&request);
+            allowed = [decision.is_allowed(), edge.admit(&request).is_allowed()];
+        });
+        assert_eq!(allowed, [true; 2], "{:?}", edge.status());
+        assert_eq!(counted.count_total, 0);
+    }
+    let refused = allocation_counter::measure(|| {
+        assert!(!edge.check(&CheckRequest::new("nobody's")).is_allowed());
+    });
+    assert_eq!(refused.count_total, 0, "nor does abuse");
 }

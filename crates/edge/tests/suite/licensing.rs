@@ -1,7 +1,6 @@
-//! Tests of routes, scopes, features, meters, overage and shadow limits at a connected edge.
+//! Tests of routes, scopes, features, meters and overage at a connected edge.
 
-use crate::rates::hourly;
-use crate::world::{World, limit, name, until};
+use crate::world::{World, hourly, limit, name, until};
 use std::time::Duration;
 use tollgate_core::base::ids::NodeId;
 use tollgate_core::base::tagged::Tagged;
@@ -316,31 +315,6 @@ async fn a_throttle_slows_only_what_is_beyond_the_quota() {
         found,
         [Reason::Ok, Reason::Ok, Reason::Overage, Reason::RateLimited]
     );
-}
-
-#[tokio::test]
-async fn a_shadow_limit_refuses_nothing_and_counts_what_it_would() {
-    let limits = vec![limit("trial", Per::Customer, 2)];
-    let shadow = plan("acme", limits, |terms| {
-        terms_of(terms, "trial").shadow = true;
-    });
-    let (world, edge, key) = licensed(vec![shadow]).await;
-    let request = Request::new(&key);
-    assert!(edge.on(&request).entitlements().await.is_allowed());
-    let mut admitted = 0;
-    until("a request that it would refuse", || {
-        let decision = edge.on(&request).check();
-        assert!(decision.is_allowed(), "{decision:?}");
-        admitted += 1;
-        decision.reason() == Reason::Shadow
-    })
-    .await;
-    assert_eq!(
-        reasons(&edge, &request, 1).await[0].verdict(),
-        tollgate_edge::Verdict::Allow
-    );
-    assert!(matches!(&edge.shadow_counts()[..], [(_, limit, 1..)] if *limit == name("trial")));
-    assert_eq!(billed(&world, &edge).await, [admitted + 1, 0]);
 }
 
 #[tokio::test]

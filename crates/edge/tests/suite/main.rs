@@ -6,23 +6,14 @@
 )]
 
 mod bounds;
-mod changes;
-mod estimates;
 mod golden;
-mod guessing;
 mod hot;
 mod hot_path;
-mod leases;
+mod keys;
 mod licensing;
 mod lost_sessions;
 mod members;
 mod new_cluster;
-mod outages;
-mod rates;
-mod real_usage;
-mod reservations;
 mod seats;
 mod sessions;
-mod subjects;
-mod windows;
 mod world;

@@ -1,7 +1,7 @@
 //! Tests that an edge learns the members from the cluster, starting from its seeds.
 
 use crate::world::{DEADLINE, World, allow, limit, name, open_session, ready, until};
-use tollgate_core::base::ids::NodeId;
+use tollgate_core::base::ids::{NodeId, Slot};
 use tollgate_core::model::account::Per;
 use tollgate_edge::Edge;
 use tollgate_edge::internals::Journal;
@@ -149,4 +149,22 @@ async fn a_member_that_moves_without_a_change_of_members_is_followed() {
         state.cut();
     }
     connects_to(&edge, &[1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_issuer_that_the_edge_has_no_address_for_is_in_its_status_while_it_issues() {
+    let world = World::with_nodes(2);
+    // Nodes of the first protocol do not name the members.
+    world.state().protocol = 1;
+    let mut config = world.config("e");
+    config.nodes.truncate(1);
+    let edge = ready(config).await;
+    let strangers = || edge.status().strangers.into_iter().collect::<Vec<_>>();
+    let half = Slot::all().count() / 2;
+    until("the other node is named", || {
+        strangers() == [(NodeId(2), half)]
+    })
+    .await;
+    world.state().spread(&[NodeId(1)]);
+    until("it issues nothing any more", || strangers().is_empty()).await;
 }

@@ -1,8 +1,6 @@
 //! Tests of seats at connected edges.
 
-use crate::world::{DEADLINE, State, World, limit, name, ready, until};
-use std::time::Duration;
-use tollgate_core::base::ids::NodeId;
+use crate::world::{DEADLINE, State, World, limit, name, until};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::model::account::{Environment, Per};
 use tollgate_core::model::catalog::{Limit, OnUnavailable};
@@ -12,7 +10,7 @@ use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::item::TaggedItem;
 use tollgate_core::protocol::message::NodeMessage;
 use tollgate_core::protocol::seats::{SeatAsks, SeatId};
-use tollgate_edge::{Decision, Edge, EdgeConfig, Reason, Request};
+use tollgate_edge::{Decision, Edge, Reason, Request};
 
 /// Answers questions about seats as a node does.
 pub(crate) fn answer(state: &mut State, asks: SeatAsks) -> NodeMessage {
@@ -26,13 +24,16 @@ pub(crate) fn answer(state: &mut State, asks: SeatAsks) -> NodeMessage {
     NodeMessage::Seats(Tagged(found))
 }
 
-fn set_seats(world: &World, per: Per, count: u32, idle_ms: Option<u64>) {
+fn set_seats(world: &World, per: Per, count: u32) {
     let calls = Limit {
         on_unavailable: OnUnavailable::Allow,
         ..limit("calls", per, 1_000_000)
     };
     let terms = PlanTerms {
-        seats: Some(Seats { count, idle_ms }),
+        seats: Some(Seats {
+            count,
+            idle_ms: None,
+        }),
         ..PlanTerms::default()
     };
     let (id, limits) = (name("acme"), vec![calls]);
@@ -42,12 +43,12 @@ fn set_seats(world: &World, per: Per, count: u32, idle_ms: Option<u64>) {
 }
 
 /// A cluster, and a key on a plan with these seats and a quota that fails open.
-fn team(per: Per, count: u32, idle_ms: Option<u64>) -> (World, String) {
+fn team(per: Per, count: u32) -> (World, String) {
     let world = World::with_nodes(1);
     world.state().admin(Change::RaiseClusterVersion { to: 2 });
     let first = [limit("first", Per::Customer, 1)];
     let key = world.state().add_customer("acme", &first);
-    set_seats(&world, per, count, idle_ms);
+    set_seats(&world, per, count);
     (world, key)
 }
 
@@ -85,7 +86,7 @@ async fn catch_up(world: &World, edge: &Edge, key: &str) {
 
 #[tokio::test]
 async fn only_a_request_that_may_be_made_claims_a_seat() {
-    let (world, key) = team(Per::Customer, 2, None);
+    let (world, key) = team(Per::Customer, 2);
     let edge = world.edge("e1").await;
     let mut anna = by(&key, "anna");
     assert_eq!(edge.on(&anna).peek().await.reason(), Reason::Ok);
@@ -126,7 +127,7 @@ async fn only_a_request_that_may_be_made_claims_a_seat() {
 
 #[tokio::test]
 async fn refused_users_get_no_accounts() {
-    let (world, key) = team(Per::User, 1, None);
+    let (world, key) = team(Per::User, 1);
     let edge = world.edge("e1").await;
     assert_eq!(check(&edge, &key, "anna").await.reason(), Reason::Ok);
     for number in 0..200 {
@@ -141,7 +142,7 @@ async fn refused_users_get_no_accounts() {
 
 #[tokio::test]
 async fn an_edge_that_has_applied_a_release_or_a_lowered_count_honours_the_seat_no_more() {
-    let (world, key) = team(Per::Customer, 2, None);
+    let (world, key) = team(Per::Customer, 2);
     let edge = world.edge("e1").await;
     let reason = async |user: &str| check(&edge, &key, user).await.reason();
     assert_eq!(
@@ -158,56 +159,8 @@ async fn an_edge_that_has_applied_a_release_or_a_lowered_count_honours_the_seat_
     assert_eq!(reason("carl").await, Reason::Ok);
     assert_eq!(reason("bert").await, Reason::SeatLimit);
 
-    set_seats(&world, Per::Customer, 1, None);
+    set_seats(&world, Per::Customer, 1);
     catch_up(&world, &edge, &key).await;
     assert_eq!(reason("carl").await, Reason::SeatLimit);
     assert_eq!(reason("anna").await, Reason::Ok);
-}
-
-#[tokio::test]
-async fn a_floating_seat_is_renewed_in_the_background_only_while_it_is_used() {
-    let (world, key) = team(Per::Customer, 1, Some(4000));
-    let edge = world.edge("e1").await;
-    assert_eq!(check(&edge, &key, "anna").await.reason(), Reason::Ok);
-    let record = || world.state().ledger.seat(&seat("anna")).unwrap();
-    let first = record();
-    until("a renewal", || {
-        assert!(edge.on(&by(&key, "anna")).check().seats_in_use().is_some());
-        record().expires > first.expires
-    })
-    .await;
-    assert_eq!(check(&edge, &key, "bert").await.reason(), Reason::SeatLimit);
-    world
-        .until("the seat to be freed", |state| {
-            state.apply(Command::Tick);
-            state.ledger.seat(&seat("anna")).is_none()
-        })
-        .await;
-    world
-        .state()
-        .admin(Change::AssignSeat(Tagged(seat("bert"))));
-    assert_eq!(check(&edge, &key, "anna").await.reason(), Reason::SeatLimit);
-}
-
-#[tokio::test]
-async fn during_an_outage_a_seated_user_continues_and_nobody_is_seated() {
-    let (world, key) = team(Per::Customer, 5, None);
-    let config = EdgeConfig {
-        max_stale: Duration::from_secs(4),
-        cold_deadline: Duration::from_secs(2),
-        ..world.config("e1")
-    };
-    let edge = ready(config).await;
-    until("a seat", || edge.on(&by(&key, "anna")).admit().is_allowed()).await;
-    world.state().mute(NodeId(1));
-    assert_eq!(
-        check(&edge, &key, "bert").await.reason(),
-        Reason::Unavailable
-    );
-    until("the cache to go stale", || !edge.status().ready).await;
-    assert_eq!(check(&edge, &key, "anna").await.reason(), Reason::Emergency);
-    assert_eq!(
-        check(&edge, &key, "bert").await.reason(),
-        Reason::Unavailable
-    );
 }

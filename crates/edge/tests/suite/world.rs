@@ -1,9 +1,9 @@
 //! A test cluster in one process, with the real ledger and one real issuer per node behind QUIC,
 //! but without Raft.
 //!
-//! Proposals are applied at once, or when the test releases them. All nodes read the same ledger.
+//! Proposals are applied at once. All nodes read the same ledger.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -20,9 +20,10 @@ use tollgate_core::ledger::Ledger;
 use tollgate_core::model::account::{AccountId, Environment, Name, Per};
 use tollgate_core::model::calendar::StatedCalendar;
 use tollgate_core::model::catalog::{
-    Allowance, Limit, OnSwitch, OnUnavailable, PepperId, SecretMac,
+    Allowance, Limit, OnSwitch, OnUnavailable, Pace, PepperId, SecretMac,
 };
 use tollgate_core::model::credential;
+use tollgate_core::model::rate::Rate;
 use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
 use tollgate_core::protocol::cluster_info::{ClusterId, ClusterInfo, Member, MemberList};
 use tollgate_core::protocol::command::{
@@ -71,9 +72,7 @@ struct Node {
 /// What edges asked, over all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Asked {
-    /// Questions who somebody is, each once however often it came.
-    pub(crate) resolves: u64,
-    /// Those that a node answered whose replica lags.
+    /// Lookups that a lagging node has answered.
     pub(crate) resolves_behind: u64,
     pub(crate) held: u64,
     pub(crate) reports: u64,
@@ -92,13 +91,8 @@ pub(crate) struct State {
     pub(crate) reports: Vec<(SessionId, Boot, Seq)>,
     /// Whose keepalives came, in order, each once in a row.
     pub(crate) kept_alive: Vec<Boot>,
-    /// Proposals wait until this is false.
-    pub(crate) hold_positions: bool,
-    held: VecDeque<(NodeId, Command)>,
     /// Reports are applied, but their answers are lost.
     pub(crate) lose_report_answers: bool,
-    /// Requests for units are lost, but for those that come with a resolve.
-    pub(crate) lose_leases: bool,
     /// Nobody opens a session.
     pub(crate) refuse_sessions: bool,
     /// The newest edge protocol that the nodes speak.
@@ -106,7 +100,6 @@ pub(crate) struct State {
     /// What nodes of protocol 2 say about their cluster.
     pub(crate) info: ClusterInfo,
     keys: u32,
-    questions: BTreeSet<(Boot, u64)>,
 }
 
 pub(crate) struct World {
@@ -137,6 +130,25 @@ pub(crate) fn limit(name_: &str, per: Per, quota: Units) -> Limit {
     }
 }
 
+pub(crate) fn rate(per_second: u64, burst: u64) -> Limit {
+    Limit {
+        allowance: Allowance::Rate(Pace {
+            rate: Rate::per_hour(per_second * 3600).unwrap(),
+            burst,
+        }),
+        ..limit("pace", Per::Customer, 0)
+    }
+}
+
+/// One unit an hour: whatever a test takes of its burst is gone.
+pub(crate) fn hourly(name: &str, per: Per, burst: u64) -> Limit {
+    let rate = Rate::per_hour(1).unwrap();
+    Limit {
+        allowance: Allowance::Rate(Pace { rate, burst }),
+        ..limit(name, per, 0)
+    }
+}
+
 impl World {
     /// A cluster of so many nodes that share the slots.
     pub(crate) fn with_nodes(nodes: u64) -> Self {
@@ -151,10 +163,7 @@ impl World {
             asked: Asked::default(),
             reports: Vec::new(),
             kept_alive: Vec::new(),
-            hold_positions: false,
-            held: VecDeque::new(),
             lose_report_answers: false,
-            lose_leases: false,
             refuse_sessions: false,
             protocol: 2,
             info: ClusterInfo {
@@ -165,7 +174,6 @@ impl World {
                 version: 0,
             },
             keys: 0,
-            questions: BTreeSet::new(),
         };
         let state = Arc::new(Mutex::new(state));
         let mut world = Self {
@@ -462,7 +470,6 @@ impl State {
         self.ledger = Ledger::new(incarnation);
         (self.info.id, self.info.older_than_id) = (Some(id), false);
         self.reports.clear();
-        self.held.clear();
         nodes.iter().for_each(|node| self.start(*node));
         self.spread(&nodes);
     }
@@ -481,12 +488,6 @@ impl State {
     pub(crate) fn fall_behind(&mut self, node: NodeId) {
         let catalog = self.ledger.catalog().clone();
         self.nodes.get_mut(&node).unwrap().behind = Some(catalog);
-    }
-
-    /// Accounts of rates that issuers remember.
-    pub(crate) fn divided(&self) -> usize {
-        let dividers = self.nodes.values().map(|node| &node.divider);
-        dividers.map(Divider::accounts).sum()
     }
 
     /// Cuts every connection; edges dial again.
@@ -651,11 +652,6 @@ impl State {
 
     fn tick(&mut self) {
         let now = self.now();
-        if !self.hold_positions {
-            for (id, command) in std::mem::take(&mut self.held) {
-                self.propose(id, command);
-            }
-        }
         for node in self.nodes.values_mut() {
             node.issuer.handle_timeout(now, &self.ledger);
             node.divide(now, &self.ledger, |divider, view| {
@@ -666,10 +662,6 @@ impl State {
     }
 
     fn propose(&mut self, id: NodeId, command: Command) {
-        if self.hold_positions {
-            self.held.push_back((id, command));
-            return;
-        }
         let Reply::Position(reply) = self.apply(command) else {
             panic!("no position")
         };
@@ -767,16 +759,8 @@ impl State {
                 revision: self.ledger.catalog().revision(),
                 customers: self.ledger.catalog().customers_changed_since(since),
             }),
-            EdgeMessage::Resolve(resolve) => {
-                if self.questions.insert((resolve.boot, resolve.nonce)) {
-                    self.asked.resolves += 1;
-                }
-                Some(NodeMessage::Resolve(self.resolve(id, &resolve)))
-            }
+            EdgeMessage::Resolve(resolve) => Some(NodeMessage::Resolve(self.resolve(id, &resolve))),
             EdgeMessage::Lease(lease) => {
-                if self.lose_leases {
-                    return;
-                }
                 let issuer = &mut self.nodes.get_mut(&id).unwrap().issuer;
                 issuer
                     .handle_lease(now, &self.ledger, &lease)

@@ -1,0 +1,14 @@
+//! Scripted tests of the real edge in virtual time.
+
+mod acme;
+mod changes;
+mod estimates;
+mod guessing;
+mod leases;
+mod outages;
+mod rates;
+mod real_usage;
+mod reservations;
+mod seats;
+mod subjects;
+mod windows;
