@@ -165,12 +165,12 @@ impl Books {
         (quota + credits + self.cap(limit)).min(QUOTA_MAX)
     }
 
-    /// A row has changed, and `units` of usage were added to it. `quota` is the one in force.
+    /// A row has changed, and this usage was added to it. `quota` is the one in force.
     pub(super) fn update(
         &mut self,
         (account, counter, row): (&AccountId, Counter, NaiveRow),
         (quota, is_over): (Option<u64>, bool),
-        units: u64,
+        (leased, unleased): (u64, u64),
         time: u64,
     ) {
         let Some((kind, cap)) = self.overage.get(&counter.limit).copied() else {
@@ -182,9 +182,12 @@ impl Books {
             false => quota.or(split.quota),
         };
         let Some(quota) = quota else {
-            self.splits.entry(account.clone()).or_default().included += units;
+            self.splits.entry(account.clone()).or_default().included += leased + unleased;
             return;
         };
+        // What a shadow limit lets through without a lease is no usage of its quota.
+        let is_shadow = self.shadows.contains(&counter.limit);
+        let units = leased + if is_shadow { 0 } else { unleased };
         let highest = self.highest.entry(counter).or_default();
         *highest = (quota + cap).max(*highest);
         let left = |s: &Split| quota.saturating_sub(s.included + s.overage.saturating_sub(cap));
@@ -202,7 +205,7 @@ impl Books {
             row.out.saturating_sub(left(&split)),
             time,
         );
-        if units > 0 && !row.closed && !self.shadows.contains(&counter.limit) {
+        if units > 0 && !row.closed && !is_shadow {
             let taken = u128::from(quota - left(&split));
             let is_reached =
                 |p: &u8| quota > 0 && taken * 100 >= u128::from(*p) * u128::from(quota);
@@ -217,6 +220,7 @@ impl Books {
         let is_kept = split.quota.is_some()
             || kind != Overage::Reject
             || beyond > 0
+            || (is_shadow && unleased > 0)
             || row.out > left(&split)
             || self.events.iter().any(|(of, _)| of == account);
         split.quota = is_kept.then_some(quota);

@@ -226,7 +226,7 @@ impl Naive {
         }
         (row.out, row.former) = (held, (epoch, 0, 0));
         self.touched.push(account.clone());
-        self.book(account, 0);
+        self.book(account, (0, 0));
     }
 
     /// Only notes which changes of the catalog an entry has.
@@ -303,8 +303,8 @@ impl Naive {
         Some(self.books.limit(account, counter.limit, quota, self.time.0))
     }
 
-    /// Tells the books that a row has changed, and that `units` of usage were added to it.
-    fn book(&mut self, account: &AccountId, units: u64) {
+    /// Tells the books that a row has changed, and which leased and unleased `units` were added.
+    fn book(&mut self, account: &AccountId, units: (u64, u64)) {
         let Some(counter) = self.calendar.counter_of(account) else {
             return;
         };
@@ -322,7 +322,7 @@ impl Naive {
             self.lapsed |= row.out > 0;
             (row.closed, row.out) = (true, 0);
             let account = account.clone();
-            self.book(&account, 0);
+            self.book(&account, (0, 0));
         }
         let (touched, books, calendar) = (&mut self.touched, &mut self.books, &self.calendar);
         self.rows.retain(|account, row| {
@@ -508,7 +508,7 @@ impl Naive {
                 let (acquired, returned) = (line.acquired_total, line.returned_total);
                 let outcome = self.line(&line.account, current, acquired, returned);
                 if self.rows.contains_key(&line.account) {
-                    self.book(&line.account, 0);
+                    self.book(&line.account, (0, 0));
                 }
                 lines.push((line.account.clone(), outcome));
             }
@@ -563,7 +563,7 @@ impl Naive {
                 .get_or_insert(("I2 returned beyond out", account.clone(), text));
         }
         row.out -= back.min(row.out);
-        self.book(account, 0);
+        self.book(account, (0, 0));
     }
 
     fn line(
@@ -672,15 +672,12 @@ impl Naive {
             let of = (identity.clone(), account.clone());
             *self.by_identity.entry(of).or_default() += leased + unleased;
             let counter = self.calendar.counter_of(account);
-            // What a shadow limit lets through without units is no usage of its quota.
-            let is_shadow = counter.is_some_and(|it| self.books.shadows.contains(&it.limit));
-            let counted = leased + if is_shadow { 0 } else { *unleased };
             let row = self.rows.entry(account.clone());
             let row = row.or_insert_with(|| NaiveRow::new(counter, self.time.0));
             if row.closed {
                 row.late += leased + unleased;
                 self.late.insert(account.clone());
-                self.book(account, counted);
+                self.book(account, (*leased, *unleased));
                 continue;
             }
             let covered = row.out.min(*leased);
@@ -693,7 +690,7 @@ impl Naive {
                 self.broken
                     .get_or_insert(("I1 excess = 0", account.clone(), text));
             }
-            self.book(account, counted);
+            self.book(account, (*leased, *unleased));
         }
         ReportReply::Settled {
             last_seq: report.seq,

@@ -38,6 +38,8 @@ pub(super) struct Closing {
     quiet: Quiet,
     /// True once the last usage is collected and the units are being returned.
     handed_in: bool,
+    has_asked: bool,
+    /// The request to close the session that awaits its answer.
     asked: Option<(NodeId, Mono)>,
     closed: bool,
 }
@@ -50,13 +52,16 @@ impl Closing {
             left: None,
             quiet: Quiet::default(),
             handed_in: false,
+            has_asked: false,
             asked: None,
             closed: false,
         }
     }
 
-    pub(super) fn has_handed_in(&self) -> bool {
-        self.handed_in
+    /// True once a node was asked to close the session. All units were returned and all usage was
+    /// settled before that.
+    pub(super) fn has_asked(&self) -> bool {
+        self.has_asked
     }
 
     /// Handles the answer to the request to close the session.
@@ -105,7 +110,7 @@ impl Closing {
                 last_seq: last_seq.unwrap_or_default(),
             };
             if let Some(to) = links.send_to_any(self.asked.map(|(node, _)| node), close) {
-                self.asked = Some((to, now));
+                (self.asked, self.has_asked) = (Some((to, now)), true);
             }
         }
         None

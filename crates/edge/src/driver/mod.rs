@@ -249,10 +249,7 @@ impl Driver {
         }
         (self.timeout, self.has_input) = (Mono(u64::MAX), true);
         self.catalog.tell_ledger_time(now);
-        // An edge that is closing must not lease units for a window that it will not see.
-        if self.closing.is_none() {
-            self.with_callers(now, Callers::roll_due);
-        }
+        self.with_callers(now, Callers::roll_due);
         self.leases.repeat_wants(now, &self.links);
         if now >= self.passes.due_at() {
             self.make_pass(now);
@@ -493,12 +490,9 @@ impl Driver {
         if self.session.boot().is_none() {
             return;
         }
-        let is_returned = self.leases.is_returned() && self.reports.is_settled();
         match &mut self.closing {
             // The session was closed as requested, and only the answer is missing.
-            Some(closing) if closing.has_handed_in() && is_returned => {
-                closing.note_closed(&mut self.reports);
-            }
+            Some(closing) if closing.has_asked() => closing.note_closed(&mut self.reports),
             _ => self.session.handle_fenced(&mut self.reports),
         }
     }

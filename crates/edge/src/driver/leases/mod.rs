@@ -48,6 +48,8 @@ pub(super) struct Leases {
     wanted_at: Mono,
     /// The accounts whose issuers should be asked how much is left.
     doubtful: BTreeSet<AccountId>,
+    /// True once the edge is returning all units for a graceful shutdown.
+    is_leaving: bool,
     counts: TrafficCounts,
 }
 
@@ -60,6 +62,7 @@ impl Leases {
             waiters: Waiters::default(),
             wanted_at: Mono(0),
             doubtful: BTreeSet::new(),
+            is_leaving: false,
             counts: TrafficCounts::default(),
         }
     }
@@ -343,6 +346,7 @@ impl Leases {
 
     /// Starts to return all units, for a graceful shutdown.
     pub(super) fn return_all(&mut self) {
+        self.is_leaving = true;
         self.lessee.surrender_all();
     }
 
@@ -363,14 +367,16 @@ impl Leases {
     }
 
     /// Opens the account of a window that begins at `start`, and requests units for the demand that
-    /// the account `before` it has.
+    /// the account `before` it has. An edge that is shutting down will not see that window.
     pub(super) fn open_next(
         &mut self,
         before: &AccountId,
         (account, cell): &(AccountId, EdgeCell),
         start: Mono,
     ) {
-        self.lessee.open_next(before, account, cell.clone(), start);
+        if !self.is_leaving {
+            self.lessee.open_next(before, account, cell.clone(), start);
+        }
     }
 
     /// A new lease number, for a lookup.
