@@ -143,6 +143,7 @@ impl Leases {
             for account in self.waiters.accounts() {
                 self.wake_covered(now, &account, Some(links));
             }
+            self.waiters.note_repeated();
         }
     }
 
@@ -233,6 +234,7 @@ impl Leases {
             if has_figure {
                 self.tell_remaining(&line.account, line.remaining, revision, None, reports);
             }
+            self.waiters.note_answer(&line.account);
             let is_under_way = matches!(line.state, LeaseState::Pending | LeaseState::Recalling);
             self.wake_covered(now, &line.account, (!is_under_way).then_some(links));
         }

@@ -35,6 +35,8 @@ pub(super) struct Waiters {
     by_account: BTreeMap<AccountId, BTreeSet<u64>>,
     /// Accounts whose issuer has refused a request since checks began to wait for them.
     scarce: BTreeSet<AccountId>,
+    /// Accounts whose issuer has answered since the need of their checks was last repeated.
+    answered: BTreeSet<AccountId>,
     replies: Replies,
 }
 
@@ -83,11 +85,25 @@ impl Waiters {
         self.by_account.keys().cloned().collect()
     }
 
+    /// Notes that the issuer of an account has answered, so that the next request may be a batch.
+    pub(super) fn note_answer(&mut self, account: &AccountId) {
+        if self.has(account) {
+            self.answered.insert(account.clone());
+        }
+    }
+
+    /// Notes that the need of all checks was repeated.
+    pub(super) fn note_repeated(&mut self) {
+        self.answered.clear();
+    }
+
     /// Wakes the checks waiting for `account` that its units cover, oldest first, and those that its
     /// issuer has refused. Returns how many units the cell should hold for the rest.
     ///
     /// That covers many of them at once, because each request may cost a Raft commit and a burst would
     /// otherwise time out. After a refusal it covers only one, so that the last units can be used.
+    /// It also covers only one while the issuer does not answer. A larger need restarts the lessee's
+    /// back-off, and all edges would then ask the next issuer at the same moment.
     pub(super) fn look<'c>(
         &mut self,
         now: Mono,
@@ -127,7 +143,7 @@ impl Waiters {
         if own.refused(now, Units::MAX).is_some() {
             self.scarce.insert(account.clone());
         }
-        let batch = match self.scarce.contains(account) {
+        let batch = match self.scarce.contains(account) || !self.answered.contains(account) {
             true => 0,
             false => {
                 uncovered.min(own.known_remaining().saturating_sub(own.free()) / BATCH_DIVISOR)
@@ -165,6 +181,7 @@ impl Waiters {
                 if ids.is_empty() {
                     self.by_account.remove(account);
                     self.scarce.remove(account);
+                    self.answered.remove(account);
                 }
             }
         }
@@ -216,6 +233,7 @@ mod tests {
             woken
         };
         let _waiting: Vec<_> = (0..500).map(&mut wait).collect();
+        waiters.note_answer(&account("a"));
         let mut need = || waiters.look(Mono(0), &account("a"), |_| Some(&cell));
         assert_eq!(need(), Some(1), "what is left is not known yet");
         cell.set_spent_at(1_000_000, 0);
