@@ -29,8 +29,8 @@ const START_MS: u64 = 10_000;
 
 /// Three nodes and some edges in virtual time, which passes only while a method runs.
 pub struct Cluster {
-    world: World,
-    keys: usize,
+    pub(super) world: World,
+    pub(super) keys: usize,
 }
 
 impl Cluster {
@@ -124,7 +124,7 @@ impl Cluster {
         }
     }
 
-    fn run_until(&mut self, is_done: impl Fn(&World) -> bool) {
+    pub(super) fn run_until(&mut self, is_done: impl Fn(&World) -> bool) {
         let deadline = self.world.now + PATIENCE_MS;
         while !is_done(&self.world) {
             assert!(

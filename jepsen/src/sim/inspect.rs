@@ -123,7 +123,9 @@ impl World {
                 seen.last_report = seen.last_report.max(report.seq);
                 self.truth.report_sent(report);
             }
-            EdgeMessage::Lease(lease) => self.surrenders(number, node, lease),
+            EdgeMessage::Lease(lease) if self.measuring.is_none() => {
+                self.surrenders(number, node, lease);
+            }
             _ => {}
         }
     }

@@ -71,18 +71,22 @@ impl Network {
             loses: None,
             nodes,
             actors,
-            cuts: vec![0; actors * actors],
+            cuts: vec![0; 2 * nodes * actors],
             in_order: profile.is_clean(),
-            last: vec![0; actors * actors * Stream::COUNT],
+            last: vec![0; 2 * nodes * actors * Stream::COUNT],
         }
     }
 
+    /// The index of one direction of a link. Every link has a node at one end.
     fn at(&self, from: Actor, to: Actor) -> usize {
         let number = |actor| match actor {
             Actor::Node(node) => node,
             Actor::Edge(edge) => self.nodes + edge,
         };
-        number(from) * self.actors + number(to)
+        match from {
+            Actor::Node(node) => node * self.actors + number(to),
+            Actor::Edge(_) => (self.nodes + number(to)) * self.actors + number(from),
+        }
     }
 
     pub(super) fn cut(&mut self, links: &[(Actor, Actor)]) {

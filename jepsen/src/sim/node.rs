@@ -273,7 +273,7 @@ impl World {
         let node = &mut self.nodes[number];
         node.ticks += 1;
         let mono = node.mono(now);
-        if node.ticks.is_multiple_of(5) {
+        if node.ticks.is_multiple_of(5) && self.measuring.is_none() {
             node.write_checkpoint();
         }
         if let Some(issuer) = &mut node.issuer {
@@ -365,7 +365,8 @@ impl World {
         let heard = heard.filter(|(_, heard)| now <= heard.at + SILENT_MS);
         let (mut live, mut released) = (BTreeMap::new(), Released::new());
         for (id, heard) in heard {
-            if !heard.given_up.leaves {
+            let may_issue = self.measuring.as_ref().is_none_or(|it| it.issuer == *id);
+            if may_issue && !heard.given_up.leaves {
                 live.insert(*id, heard.boot);
             }
             if !heard.given_up.released.is_empty() {
@@ -498,7 +499,11 @@ impl World {
             (Asker::Node, Reply::Position(reply)) => {
                 if let Some(issuer) = &mut node.issuer {
                     issuer.handle_position(mono, &node.ledger, &reply);
-                    self.drain(number);
+                    // A real node takes all replies that are ready before it sends anything. A
+                    // measured run does too, and sends the grants when it has applied their entry.
+                    if self.measuring.is_none() {
+                        self.drain(number);
+                    }
                 }
             }
             (

@@ -281,7 +281,10 @@ impl World {
         if !self.nodes[node].raft.flushing {
             self.nodes[node].raft.flushing = true;
             let start = self.nodes[node].start;
-            let delay = self.random.raft.below(5);
+            let delay = match self.commits_fast() {
+                true => 1,
+                false => self.random.raft.below(5),
+            };
             self.at(delay, Event::Flush { node, start });
         }
     }
@@ -301,7 +304,10 @@ impl World {
         let entry = Entry { time, commands };
         self.acknowledge_early(node, &entry, &proposals);
         let replicated = self.has_majority(node);
-        let delay = self.random.raft.between(COMMIT_MS.0, COMMIT_MS.1);
+        let delay = match self.commits_fast() {
+            true => 0,
+            false => self.random.raft.between(COMMIT_MS.0, COMMIT_MS.1),
+        };
         let pending = Pending {
             entry,
             proposals,
@@ -354,6 +360,9 @@ impl World {
         self.story.tell(self.now, || {
             format!("* committed {index}: {:?}", entry.commands)
         });
+        if let Some(measuring) = &mut self.measuring {
+            measuring.traffic.count_batch(&entry);
+        }
         self.truth.hear_time(self.now, entry.time, self.raft.term);
         self.truth.commit(&entry);
         self.note_setup(&entry);

@@ -380,7 +380,7 @@ impl World {
             connection.unanswered.insert(number);
             let node = connection.node;
             self.at(PROPOSAL_MS, Event::GiveUp { node, id, number });
-            self.propose(
+            self.propose_patiently(
                 node,
                 Asker::Edge {
                     connection: id,

@@ -10,11 +10,12 @@ use super::check::Check;
 use super::connections::Connection;
 use super::edge::Edge;
 use super::finish::{Finish, Probe};
+use super::measuring::Measuring;
 use super::nemesis::Undo;
 use super::network::{Actor, Network};
 use super::node::Node;
 use super::pause::Pauses;
-use super::raft::Raft;
+use super::raft::{Proposal, Raft};
 use super::rng::Rng;
 use super::scenario::Scenario;
 use super::script::Script;
@@ -27,6 +28,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use tollgate_core::base::ids::Slot;
 use tollgate_core::model::catalog::OnSwitch;
+use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
 
 /// Events of one run at most: beyond, something runs in circles.
@@ -67,6 +69,11 @@ pub(super) enum Event {
     JournalSynced {
         edge: usize,
         start: u32,
+    },
+    /// A report that has waited for others reaches the leader.
+    Enqueue {
+        leader: usize,
+        proposed: Box<(Proposal, Command)>,
     },
     Flush {
         node: usize,
@@ -211,6 +218,8 @@ pub(super) struct World {
     /// Judges rates and permits.
     pub(super) watch: Watch,
     pub(super) story: Story,
+    /// `Some` in the runs of figures.
+    pub(super) measuring: Option<Measuring>,
     pub(super) reached: Reached,
     /// The epoch of each customer's slot by the log.
     pub(super) epochs: Vec<u64>,
@@ -291,6 +300,7 @@ impl World {
             truth: Truth::new(&scenario),
             watch: Watch::default(),
             story,
+            measuring: None,
             reached: Reached::default(),
             epochs: vec![0; scenario.customers.len()],
             slots,
@@ -448,8 +458,8 @@ impl World {
     fn next_event(&mut self) -> Option<Violation> {
         let Scheduled { at, event, .. } = self.queue.pop()?;
         let is_new_second = at / 1000 != std::mem::replace(&mut self.now, at) / 1000;
-        let moves = moves_units(&event);
-        self.step(*event);
+        let moves = self.scenario.is_judged && moves_units(&event);
+        self.step_timed(*event);
         if moves {
             self.check_held();
         }
@@ -459,7 +469,7 @@ impl World {
         self.truth.violation.take()
     }
 
-    fn step(&mut self, event: Event) {
+    pub(super) fn step(&mut self, event: Event) {
         self.story.hash.add(self.now);
         let Some(event) = self.hold(event) else {
             return;
@@ -475,6 +485,7 @@ impl World {
             Event::GiveUp { id, number, .. } => self.give_up_proposal(id, number),
             Event::EdgeWake { edge, start } => self.wake_edge(edge, start),
             Event::JournalSynced { edge, start } => self.finish_write(edge, start),
+            Event::Enqueue { leader, proposed } => self.enqueue(leader, proposed.0, proposed.1),
             Event::Flush { node, start } => self.flush(node, start),
             Event::Commit { node, start } => self.commit(node, start),
             Event::Divide { node, start } => self.divide_in_time(node, start),
@@ -519,6 +530,11 @@ impl World {
         let Some(wire) = self.hold_back(from, (to, to_start), wire) else {
             return;
         };
+        if let Some(measuring) = &mut self.measuring
+            && self.network.reaches(from, to)
+        {
+            measuring.traffic.count_message(&wire);
+        }
         let stream = match wire.stream() {
             (Stream::Control, Some(id)) => return self.send_in_order(id, to, wire),
             (stream, _) => stream,

@@ -3,7 +3,7 @@
 
 use tollgate_core::planted::{self, COST_NAMES, NAMES};
 use tollgate_jepsen::sim::campaign::hunt;
-use tollgate_jepsen::sim::figures::Measure;
+use tollgate_jepsen::sim::figures::herd::{self, Trouble};
 use tollgate_jepsen::sim::run;
 use tollgate_jepsen::sim::shrink::shrink;
 
@@ -31,12 +31,7 @@ fn a_failing_seed_shrinks_to_a_few_checks_that_break_the_same_promise() {
 #[test]
 fn edges_that_all_ask_a_new_issuer_at_once_are_seen() {
     assert!(planted::choose(Some(COST_NAMES[0])));
-    let mut met = Vec::new();
-    let herd = Measure::find("herd").unwrap();
-    herd.run(None, |figure| {
-        println!("{}", figure.text);
-        met.push(figure.is_met);
-    });
+    let figure = herd::after(Trouble::NoIssuer, 100);
     planted::choose(None);
-    assert_eq!(met, [true, false], "cut off, without an issuer");
+    assert!(!figure.is_met, "{}", figure.text);
 }

@@ -3,12 +3,10 @@
 //! No quota is close to being used up. Each measurement starts after a warm-up, because the cost of
 //! a caller's first check is measured in `demand.rs`.
 
-use super::traffic::Traffic;
-use super::world::{Commit, Setup, World};
+use super::super::rng::Rng;
+use super::super::traffic::Traffic;
+use super::trial::{Setup, Trial};
 use super::{Clock, Figure};
-use tollgate_core::base::ids::Units;
-
-const QUOTA: Units = 1_000_000_000_000;
 
 /// How long a load is measured once it has settled.
 const MEASURED_MS: u64 = 30_000;
@@ -25,39 +23,32 @@ const HOT_SETTLE_MS: u64 = 15_000;
 /// Messages of an edge and an issuer, both ways.
 const MESSAGES_MAX: u64 = 4;
 
-/// Runs `per_second` checks, each by an edge and of a caller that `draw` tells; none is refused.
+/// Works like [`Trial::load`], for a load of which no check may be refused.
 fn load(
-    world: &mut World,
+    trial: &mut Trial,
     lasts_ms: u64,
     per_second: u64,
-    mut draw: impl FnMut(&mut World) -> (usize, usize),
-) {
-    let begun = world.now;
-    let mut checks = 0;
-    while world.now < begun + lasts_ms {
-        let due = (world.now + 1 - begun) * per_second / 1000;
-        while checks < due {
-            checks += 1;
-            let (edge, caller) = draw(world);
-            world.check(edge, caller);
-        }
-        world.run_until(world.now + 1);
-    }
-    let tally = world.tally();
-    assert_eq!(tally.refused + tally.given_up, 0, "{tally:?}");
+    draw: impl FnMut(&mut Rng) -> (usize, usize),
+) -> Traffic {
+    let traffic = trial.load(lasts_ms, per_second, draw);
+    assert_eq!(trial.tally().refused, 0, "checks were refused");
+    traffic
 }
 
-/// What a load leads to once it has settled.
-fn settled(
-    world: &mut World,
-    settle_ms: u64,
-    per_second: u64,
-    mut draw: impl FnMut(&mut World) -> (usize, usize),
-) -> Traffic {
-    load(world, settle_ms, per_second, &mut draw);
-    let before = world.traffic;
-    load(world, MEASURED_MS, per_second, &mut draw);
-    world.traffic - before
+/// Measures two trials in turns, and returns the traffic of each.
+fn in_turns(
+    mut trials: [Trial; 2],
+    clock: Option<Clock>,
+    turn: impl Fn(&mut Trial),
+) -> [Traffic; 2] {
+    for trial in &mut trials {
+        let measuring = trial.measuring();
+        (measuring.clock, measuring.traffic) = (clock, Traffic::default());
+    }
+    for _ in 0..TURNS {
+        trials.iter_mut().for_each(&turn);
+    }
+    trials.map(|mut trial| trial.traffic())
 }
 
 /// With one decimal: of a second, in a measured time.
@@ -68,18 +59,11 @@ fn per_second(count: u64) -> String {
 
 /// What one edge and its issuer say while so many accounts are busy.
 fn hot(callers: usize) -> Traffic {
-    let setup = Setup {
-        edges: 1,
-        callers,
-        quota: QUOTA,
-        commit: Commit::Far,
-        day_left_ms: None,
-    };
-    let mut world = World::new(1, setup);
+    let mut trial = Trial::start(Setup::new(1, callers));
     let checks = HOT_PER_SECOND * callers as u64;
-    settled(&mut world, HOT_SETTLE_MS, checks, |world| {
-        (0, world.rng.index(callers))
-    })
+    let draw = |rng: &mut Rng| (0, rng.index(callers));
+    load(&mut trial, HOT_SETTLE_MS, checks, draw);
+    load(&mut trial, MEASURED_MS, checks, draw)
 }
 
 /// Messages between an edge and an issuer, however many accounts are busy.
@@ -93,12 +77,12 @@ pub(super) fn messages(accounts: &[usize]) -> Figure {
         text: format!(
             "an edge and an issuer, {accounts:?} accounts, each used {HOT_PER_SECOND} times a second: {} messages/s, both ways \
              (at most {MESSAGES_MAX}); reports and their answers, to any node: {}",
-            list(|traffic| traffic.asked + traffic.told),
+            list(Traffic::with_issuers),
             list(|traffic| traffic.reports),
         ),
         is_met: counts
             .iter()
-            .all(|traffic| (traffic.asked + traffic.told) * 1000 <= MESSAGES_MAX * MEASURED_MS),
+            .all(|traffic| traffic.with_issuers() * 1000 <= MESSAGES_MAX * MEASURED_MS),
     }
 }
 
@@ -128,7 +112,7 @@ fn in_words(busier: Option<Growth>) -> String {
         " (not judged: with the core's assertions)"
     };
     busier.map_or_else(String::new, |growth| {
-        format!(", processor time of issuer and ledger {growth}{remark}")
+        format!(", processor time of the nodes {growth}{remark}")
     })
 }
 
@@ -154,39 +138,30 @@ const ENTRIES_GROWTH_MAX: Growth = Growth(150);
 const WORK_GROWTH_MAX: Growth = Growth(1200);
 
 /// A cluster that has settled with so many edges.
-fn edges(edges: usize, clock: Option<Clock>) -> World {
-    let setup = Setup {
-        edges,
-        callers: CUSTOMERS,
-        quota: QUOTA,
-        commit: Commit::Near,
-        day_left_ms: None,
-    };
-    let mut world = World::new(1, setup);
-    world.clock = clock;
-    edges_load(&mut world, EDGES_SETTLE_MS);
-    world.traffic = Traffic::default();
-    world
+fn edges(edges: usize) -> Trial {
+    let mut trial = Trial::start(Setup {
+        nodes: 3,
+        commits_fast: true,
+        ..Setup::new(edges, CUSTOMERS)
+    });
+    edges_load(&mut trial, EDGES_SETTLE_MS);
+    trial
 }
 
-fn edges_load(world: &mut World, lasts_ms: u64) {
-    let edges = world.edges.len();
-    load(world, lasts_ms, EDGE_PER_SECOND * edges as u64, |world| {
-        let edge = world.rng.index(edges);
+fn edges_load(trial: &mut Trial, lasts_ms: u64) {
+    let edges = trial.cluster.world.edges.len();
+    load(trial, lasts_ms, EDGE_PER_SECOND * edges as u64, |rng| {
+        let edge = rng.index(edges);
         let first = edge * CUSTOMERS_OF_EDGE % CUSTOMERS;
-        (edge, first + world.rng.index(CUSTOMERS_OF_EDGE))
+        (edge, first + rng.index(CUSTOMERS_OF_EDGE))
     });
 }
 
 /// Log entries of many edges, and how much more ten times the edges cost.
 pub(super) fn many_edges(clock: Option<Clock>) -> [Figure; 2] {
-    let mut worlds = [EDGES / 10, EDGES].map(|number| edges(number, clock));
-    for _ in 0..TURNS {
-        for world in &mut worlds {
-            edges_load(world, MEASURED_MS / TURNS);
-        }
-    }
-    let [few, many] = worlds.map(|world| world.traffic);
+    let [few, many] = in_turns([EDGES / 10, EDGES].map(edges), clock, |trial| {
+        edges_load(trial, MEASURED_MS / TURNS);
+    });
     let busier = busier(clock, few, many);
     let entries = Growth::of(few, many, |traffic| traffic.entries);
     let work = [
@@ -206,8 +181,9 @@ pub(super) fn many_edges(clock: Option<Clock>) -> [Figure; 2] {
         },
         Figure {
             text: format!(
-                "as many against a tenth of them: log entries {entries} (at most {ENTRIES_GROWTH_MAX}); messages of the servers \
-                 {messages}, lines in them {lines}, commands applied {commands}{} (each at most {WORK_GROWTH_MAX})",
+                "as many against a tenth of them: log entries {entries} (at most {ENTRIES_GROWTH_MAX}), from batches {}; \
+                 messages of the servers {messages}, lines in them {lines}, commands applied {commands}{} (each at most {WORK_GROWTH_MAX})",
+                Growth::of(few, many, |traffic| traffic.batches),
                 in_words(busier)
             ),
             is_met: entries.0 <= ENTRIES_GROWTH_MAX.0
@@ -229,8 +205,8 @@ const ACTIVE_PER_SECOND: u64 = 10_000;
 const ACTIVE_BEGIN_EVERY: usize = 100;
 /// First the idle ones are met in this time, then the others.
 const MEET_MS: u64 = 10_000;
-/// How long a caller must be unused before a real edge drops its cells and stores it as idle.
-const REST_MS: u64 = 60_000;
+/// How long a caller that holds units must be unused before an edge drops its cells.
+const REST_MS: u64 = 600_000;
 /// So long after that what they had is back in the ledger and their books rest: two rounds of an issuer, which looks after
 /// 2,500 such accounts a second at least.
 const IDLE_SETTLE_MS: u64 = 900_000;
@@ -241,51 +217,42 @@ fn at_its_edge(caller: usize) -> (usize, usize) {
     (caller % IDLE_EDGES, caller)
 }
 
-fn active(world: &mut World) -> (usize, usize) {
-    at_its_edge(world.rng.index(ACTIVE))
+fn active(rng: &mut Rng) -> (usize, usize) {
+    at_its_edge(rng.index(ACTIVE))
 }
 
 /// A cluster that has settled with so many idle accounts beside the active ones.
-fn idle(idle: usize, clock: Option<Clock>) -> World {
-    let setup = Setup {
-        edges: IDLE_EDGES,
-        callers: ACTIVE + idle,
-        quota: QUOTA,
-        commit: Commit::Near,
-        day_left_ms: None,
-    };
-    let mut world = World::new(1, setup);
-    world.clock = clock;
+fn idle(idle: usize) -> Trial {
+    let mut trial = Trial::start(Setup {
+        commits_fast: true,
+        ..Setup::new(IDLE_EDGES, ACTIVE + idle)
+    });
     let mut next = ACTIVE;
     let met = idle as u64 * 1000 / MEET_MS;
-    load(&mut world, MEET_MS, met, |_| {
+    load(&mut trial, MEET_MS, met, |_| {
         next += 1;
         at_its_edge(next - 1)
     });
     let mut checks = 0;
-    load(&mut world, MEET_MS, ACTIVE_PER_SECOND, |world| {
+    load(&mut trial, MEET_MS, ACTIVE_PER_SECOND, |rng| {
         checks += 1;
         let met = (checks / ACTIVE_BEGIN_EVERY).clamp(1, ACTIVE);
-        at_its_edge(world.rng.index(met))
+        at_its_edge(rng.index(met))
     });
-    load(&mut world, REST_MS - MEET_MS, ACTIVE_PER_SECOND, active);
-    for edge in &mut world.edges {
-        edge.lay_to_rest(ACTIVE);
-    }
-    load(&mut world, IDLE_SETTLE_MS, ACTIVE_PER_SECOND, active);
-    world.traffic = Traffic::default();
-    world
+    load(
+        &mut trial,
+        REST_MS + IDLE_SETTLE_MS,
+        ACTIVE_PER_SECOND,
+        active,
+    );
+    trial
 }
 
 /// Whether accounts that are idle cost anything.
 pub(super) fn idle_accounts(clock: Option<Clock>) -> Figure {
-    let mut worlds = IDLE.map(|callers| idle(callers, clock));
-    for _ in 0..TURNS {
-        for world in &mut worlds {
-            settled(world, 0, ACTIVE_PER_SECOND, active);
-        }
-    }
-    let [few, many] = worlds.map(|world| world.traffic);
+    let [few, many] = in_turns(IDLE.map(idle), clock, |trial| {
+        load(trial, MEASURED_MS, ACTIVE_PER_SECOND, active);
+    });
     let busier = busier(clock, few, many);
     let work = [
         Growth::of(few, many, Traffic::messages),

@@ -1,20 +1,22 @@
 //! Measures the thundering herd after an outage: how many of the edges that ran out of units ask
 //! their issuer at the same moment, and how soon all of them are served.
+//!
+//! A new issuer also asks every edge what it holds of each account, to find lost units. The issuer
+//! sets the pace of these counts itself, so they are shown beside the herd and not as a part of it.
 
+use super::super::cluster::Cluster;
+use super::super::traffic::Traffic;
 use super::Figure;
-use super::traffic::Traffic;
-use super::world::{Commit, Setup, World};
-use tollgate_core::base::ids::Units;
+use super::trial::{Setup, Trial};
+use tollgate_core::base::ids::Slot;
 
-const EDGES: usize = 1000;
+pub(super) const EDGES: usize = 1000;
 /// Customers in all …
 const CUSTOMERS: usize = 100;
 /// … and those that one edge meets.
 const CUSTOMERS_OF_EDGE: usize = 2;
 /// Checks at each edge: what it holds is gone after some seconds.
 const EDGE_PER_SECOND: u64 = 20;
-/// Nobody comes near its end.
-const QUOTA: Units = 1_000_000_000_000;
 
 const SETTLE_MS: u64 = 10_000;
 const ORDINARY_MS: u64 = 5000;
@@ -33,33 +35,41 @@ const PERCENT_MAX: u64 = 50;
 /// Until every account is served that had run out: its edge dials, and then asks again after its pause, which is a second by then.
 const SERVED_MS_MAX: u64 = 3000;
 
-/// Why edges ran out.
+/// Why the edges ran out of units.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Trouble {
+pub enum Trouble {
     /// No edge reached any node.
     CutOff,
-    /// Nobody owned the slots. Who does now is told to all edges at once.
+    /// The issuer did not answer. All edges hear of its successor at once.
     NoIssuer,
 }
 
 pub(super) const TROUBLES: [Trouble; 2] = [Trouble::CutOff, Trouble::NoIssuer];
 
-/// Load for so long, counted in parts.
-fn load(world: &mut World, lasts_ms: u64) -> Vec<Traffic> {
-    let part = |world: &mut World| {
-        let before = world.traffic;
-        for _ in 0..PART_MS {
-            for _ in 0..EDGE_PER_SECOND * EDGES as u64 / 1000 {
-                let edge = world.rng.index(EDGES);
-                let first = edge * CUSTOMERS_OF_EDGE % CUSTOMERS;
-                let caller = first + world.rng.index(CUSTOMERS_OF_EDGE);
-                world.check(edge, caller);
-            }
-            world.run_until(world.now + 1);
-        }
-        world.traffic - before
+fn load(trial: &mut Trial, lasts_ms: u64) -> Traffic {
+    let edges = trial.cluster.world.edges.len();
+    trial.load(lasts_ms, EDGE_PER_SECOND * edges as u64, |rng| {
+        let edge = rng.index(edges);
+        let first = edge * CUSTOMERS_OF_EDGE % CUSTOMERS;
+        (edge, first + rng.index(CUSTOMERS_OF_EDGE))
+    })
+}
+
+/// Lets the second node issue, and runs until the ledger has given it a slot. What edges send until
+/// then reaches no issuer.
+fn take_over(trial: &mut Trial) {
+    let successor = trial.cluster.world.nodes[1].id();
+    trial.measuring().issuer = successor;
+    let has_slot = |cluster: &Cluster| {
+        let owner = |slot: &Slot| cluster.ledger().route(*slot).owner;
+        let mut owners = cluster.world.slots.iter().filter_map(owner);
+        owners.any(|(node, _)| node == successor)
     };
-    (0..lasts_ms / PART_MS).map(|_| part(world)).collect()
+    let deadline = trial.now() + AFTER_MS;
+    while !has_slot(&trial.cluster) {
+        assert!(trial.now() < deadline, "no node takes over");
+        load(trial, 1);
+    }
 }
 
 /// The most in any part.
@@ -67,51 +77,41 @@ fn peak(parts: &[Traffic], count: fn(&Traffic) -> u64) -> u64 {
     parts.iter().map(count).max().unwrap_or(0)
 }
 
-/// What edges ask once the trouble is over, and how soon all are served.
-pub(super) fn after(trouble: Trouble) -> Figure {
-    let setup = Setup {
-        edges: EDGES,
-        callers: CUSTOMERS,
-        quota: QUOTA,
-        commit: Commit::Near,
-        day_left_ms: None,
-    };
-    let mut world = World::new(1, setup);
-    load(&mut world, SETTLE_MS);
-    let ordinary = load(&mut world, ORDINARY_MS);
+/// Measures what this many edges ask once the trouble is over, and how soon all are served.
+///
+/// # Panics
+/// Panics if no edge runs out of units, or no node takes over.
+#[must_use]
+pub fn after(trouble: Trouble, edges: usize) -> Figure {
+    let mut trial = Trial::start(Setup {
+        nodes: 3,
+        commits_fast: true,
+        ..Setup::new(edges, CUSTOMERS)
+    });
+    load(&mut trial, SETTLE_MS);
+    let ordinary: Vec<_> = (0..ORDINARY_MS / PART_MS)
+        .map(|_| load(&mut trial, PART_MS))
+        .collect();
     match trouble {
-        Trouble::CutOff => world.cut_off(),
-        Trouble::NoIssuer => world.stop_issuer(),
+        Trouble::CutOff => {
+            for edge in 0..edges {
+                let lasts_ms = TROUBLE_MS + trial.rng.below(DIAL_MS);
+                trial.cluster.cut_off(edge, lasts_ms);
+            }
+        }
+        Trouble::NoIssuer => trial.cluster.world.nodes[0].issuer = None,
     }
-    load(&mut world, TROUBLE_MS);
-    let over_at = world.now;
-    let ran_out = |edge: usize| {
-        let callers = world.edges[edge].waiting();
-        callers.map(move |caller| (edge, caller))
-    };
-    let ran_out: Vec<(usize, usize)> = (0..EDGES).flat_map(ran_out).collect();
-    let used = |world: &World| -> Vec<Units> {
-        let used = ran_out.iter();
-        used.map(|(edge, caller)| world.edges[*edge].used(*caller))
-            .collect()
-    };
-    let before = used(&world);
-    match trouble {
-        Trouble::CutOff => world.heal(|rng| rng.below(DIAL_MS)),
-        Trouble::NoIssuer => world.take_over(),
+    load(&mut trial, TROUBLE_MS);
+    let (over_at, ran_out) = (trial.now(), trial.tally().starved.len());
+    assert!(ran_out > 0, "no edge ran out of units");
+    if matches!(trouble, Trouble::NoIssuer) {
+        take_over(&mut trial);
     }
-    let mut served_ms = None;
-    let mut parts = Vec::new();
-    while world.now < over_at + AFTER_MS {
-        parts.extend(load(&mut world, PART_MS));
-        let are_served = || {
-            used(&world)
-                .iter()
-                .zip(&before)
-                .all(|(now, then)| now > then)
-        };
-        if served_ms.is_none() && are_served() {
-            served_ms = Some(world.now - over_at);
+    let (mut parts, mut served_ms) = (Vec::new(), None);
+    while trial.now() < over_at + AFTER_MS {
+        parts.push(load(&mut trial, PART_MS));
+        if trial.tally().starved.is_empty() {
+            served_ms.get_or_insert(trial.now() - over_at);
         }
     }
     let asked = peak(&parts, |traffic| traffic.asked);
@@ -124,17 +124,17 @@ pub(super) fn after(trouble: Trouble) -> Figure {
     };
     Figure {
         text: format!(
-            "{EDGES} edges {of} for {} s, and {} accounts ran out at them: in the busiest {PART_MS} ms after it, against the \
+            "{edges} edges {of} for {} s, and {ran_out} accounts ran out at them: in the busiest {PART_MS} ms after it, against the \
              busiest before, their issuer is asked {} times (at most {PERCENT_MAX} % of the edges), and there are {} reports with \
-             their answers and {} log entries; all are served after {} ms (at most {SERVED_MS_MAX})",
+             their answers, {} counts with their answers and {} log entries; all are served after {} ms (at most {SERVED_MS_MAX})",
             TROUBLE_MS / 1000,
-            ran_out.len(),
             against(|traffic| traffic.asked),
             against(|traffic| traffic.reports),
+            against(|traffic| traffic.recalls),
             against(|traffic| traffic.entries),
             served_ms.map_or("more".to_owned(), |ms| ms.to_string()),
         ),
-        is_met: asked * 100 <= PERCENT_MAX * EDGES as u64
+        is_met: asked * 100 <= PERCENT_MAX * edges as u64
             && served_ms.is_some_and(|ms| ms <= SERVED_MS_MAX),
     }
 }

@@ -1,24 +1,15 @@
 //! Measurements ("figures") of the lease protocol on a healthy network: how much of a quota can be
 //! used, how often edges ask for units, and how the cost grows. Each has a regression budget.
 //!
-//! The core's ledger, issuer, lessees and reporters run in virtual time from a seed, as in
-//! [`super::world`]. There are no faults and no observer, so a measurement can run millions of
-//! checks. Every check costs one unit.
+//! Each is a scenario of the simulated world, with real edges and without the observer, so it can
+//! run millions of checks. Every check costs one unit. Start reading at `trial.rs`.
 
-#[allow(dead_code, reason = "parts are unused")]
-mod cell;
 mod demand;
-mod edge;
 mod growth;
-mod herd;
+pub mod herd;
 mod last;
-mod log;
 mod midnight;
-mod server;
-mod traffic;
-#[allow(dead_code, reason = "parts are unused")]
-mod wire;
-mod world;
+mod trial;
 mod zipf;
 
 use std::time::Duration;
@@ -51,18 +42,18 @@ pub struct Measure {
 pub const ALL: [Measure; 10] = [
     Measure {
         name: "quiet-account",
-        run: |_, seen| seen(&demand::quiet_account()),
+        run: |_, seen| seen(&demand::quiet_account(demand::QUIET_CHECKS)),
     },
     Measure {
         name: "busy-account",
-        run: |_, seen| seen(&demand::one_account()),
+        run: |_, seen| seen(&demand::one_account(demand::ONE_CHECKS)),
     },
     Measure {
         name: "small-quota",
         run: |_, seen| {
             last::SMALL
                 .into_iter()
-                .map(last::small_quota)
+                .map(|load| last::small_quota(load, last::SMALL_SEEDS))
                 .for_each(|figure| seen(&figure));
         },
     },
@@ -87,7 +78,7 @@ pub const ALL: [Measure; 10] = [
         name: "herd",
         run: |_, seen| {
             for trouble in herd::TROUBLES {
-                seen(&herd::after(trouble));
+                seen(&herd::after(trouble, herd::EDGES));
             }
         },
     },
@@ -122,6 +113,7 @@ impl Measure {
     }
 }
 
+/// The tests run smaller sizes, because a debug build does not optimize the edge.
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,7 +121,7 @@ mod tests {
     #[test]
     fn a_small_quota_is_used_to_its_last_unit_before_anybody_is_refused() {
         for load in last::SMALL {
-            let figure = last::small_quota(load);
+            let figure = last::small_quota(load, 2);
             assert!(figure.is_met, "{}", figure.text);
         }
     }
@@ -141,8 +133,16 @@ mod tests {
     }
 
     #[test]
+    fn edges_do_not_all_ask_at_once_after_an_outage() {
+        for trouble in herd::TROUBLES {
+            let figure = herd::after(trouble, 100);
+            assert!(figure.is_met, "{}", figure.text);
+        }
+    }
+
+    #[test]
     fn neither_a_busy_nor_a_quiet_account_costs_many_round_trips() {
-        for figure in [demand::one_account(), demand::quiet_account()] {
+        for figure in [demand::one_account(30_000), demand::quiet_account(40)] {
             assert!(figure.is_met, "{}", figure.text);
         }
     }
