@@ -3,7 +3,7 @@
 //! The copies are unchanged unless their ports are taken, for example by another test. They then get free
 //! ones.
 
-use crate::process::{Exit, PROGRAM, Process, Said, get, run, until};
+use crate::process::{Exit, PROGRAM, Process, Said, run, until};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -183,15 +183,13 @@ impl Cluster {
 
     /// Starts them all and waits until each serves and every slot has an issuer.
     pub(crate) fn start_nodes(&mut self) {
+        let first = self.nodes.len();
         for node in 1..=self.layout.nodes {
             self.start_node(node);
         }
         for node in 1..=self.layout.nodes {
             let address = self.metrics_address(node);
-            until(&format!("node {node} to be ready"), || {
-                self.nodes.iter_mut().for_each(Process::must_run);
-                get(&address, "/readyz").filter(|(status, _)| *status == 200)
-            });
+            self.nodes[first + node - 1].await_ready(address);
         }
         until("an issuer of every slot", || {
             let status = self.admin(&["status"]);
@@ -210,11 +208,7 @@ impl Cluster {
         let mut command = Command::new(program);
         command.args(["edge", "--config", &config]);
         let mut edge = Process::spawn(self.dir.path(), &config, &mut command);
-        let address = self.edge_address();
-        until("the edge to be ready", || {
-            edge.must_run();
-            get(&address, "/readyz").filter(|(status, _)| *status == 200)
-        });
+        edge.await_ready(self.edge_address());
         self.edge = Some(edge);
     }
 
@@ -262,14 +256,8 @@ impl Cluster {
         let addresses: Vec<String> = (1..=self.layout.nodes)
             .map(|node| format!("localhost:{}", self.address(7200 + node).port()))
             .collect();
-        let env = [
-            ("TOLLGATE_ADDR", addresses.join(",")),
-            ("TOLLGATE_TLS_DIR", "tls".to_owned()),
-        ];
-        let env: Vec<(&str, &str)> = env
-            .iter()
-            .map(|(name, value)| (*name, value.as_str()))
-            .collect();
+        let addresses = addresses.join(",");
+        let env = [("TOLLGATE_ADDR", &*addresses), ("TOLLGATE_TLS_DIR", "tls")];
         run(self.dir.path(), words, &env)
     }
 }

@@ -90,13 +90,9 @@ impl Said {
 
 /// Runs a command in a folder to its end.
 pub(crate) fn run(dir: &Path, words: &[&str], env: &[(&str, &str)]) -> Said {
-    let mut command = Command::new(PROGRAM);
+    let mut command = process::clean_command(PROGRAM, dir);
     command
         .args(words)
-        .current_dir(dir)
-        .env_remove("TOLLGATE_ADDR")
-        .env_remove("TOLLGATE_TLS_DIR")
-        .env_remove("TOLLGATE_ADMIN")
         .env_remove("TOLLGATE_LOG")
         .envs(env.iter().copied())
         .stdin(Stdio::null());
@@ -148,6 +144,11 @@ impl Process {
     /// Fails if it has ended.
     pub(crate) fn must_run(&mut self) {
         self.0.must_run().unwrap();
+    }
+
+    /// Waits until `/readyz` at `address` reports that it is ready.
+    pub(crate) fn await_ready(&mut self, address: SocketAddr) {
+        self.0.await_ready(address, DEADLINE).unwrap();
     }
 
     pub(crate) fn has_ended(&mut self) -> bool {

@@ -3,11 +3,6 @@
 use crate::admin::client::AdminClient;
 use crate::cli::output::Failure;
 use serde_json::Value;
-use std::collections::BTreeMap;
-use tollgate_api::ledger::Account;
-
-/// The number of rows requested per page.
-const PAGE: usize = 1000;
 
 /// Fetches all pages of a listing. `kind` is the response field that holds the rows.
 ///
@@ -53,74 +48,6 @@ pub async fn for_each_page(
             None => return Ok(()),
         }
     }
-}
-
-/// The accounts of a ledger.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Accounts {
-    rows: BTreeMap<String, Account>,
-}
-
-impl Accounts {
-    /// Fetches all accounts, or those of one customer.
-    ///
-    /// # Errors
-    /// Fails if a page cannot be fetched.
-    pub async fn read(admin: &AdminClient, customer: Option<&str>) -> Result<Self, Failure> {
-        let filter = customer.map(|customer| format!("?customer={}", encode(customer)));
-        let path = format!("/admin/v1/accounts{}", filter.unwrap_or_default());
-        let mut rows = BTreeMap::new();
-        for row in pages(admin, &path, "accounts", PAGE).await? {
-            let row: Account = serde_json::from_value(row).map_err(Failure::failed)?;
-            rows.insert(row.account.clone(), row);
-        }
-        Ok(Self { rows })
-    }
-
-    /// Collects the given accounts.
-    pub fn of(rows: impl IntoIterator<Item = Account>) -> Self {
-        let named = |row: Account| (row.account.clone(), row);
-        Self {
-            rows: rows.into_iter().map(named).collect(),
-        }
-    }
-
-    /// Looks up an account by name.
-    #[must_use]
-    pub fn get(&self, account: &str) -> Option<&Account> {
-        self.rows.get(account)
-    }
-
-    /// Returns a customer's accounts for one limit, across all its windows.
-    pub fn of_limit(&self, customer: &str, limit: &str) -> impl Iterator<Item = &Account> {
-        self.rows.values().filter(move |row| {
-            let mut parts = row.account.split('/');
-            parts.nth(1) == Some(customer) && parts.nth(2) == Some(limit)
-        })
-    }
-
-    /// Returns all accounts, ordered by name.
-    pub fn iter(&self) -> impl Iterator<Item = &Account> {
-        self.rows.values()
-    }
-}
-
-/// Fetches each customer's metered units, summed over licenses, environments, meters and keys.
-///
-/// # Errors
-/// Fails if a page cannot be fetched.
-pub async fn usage(admin: &AdminClient) -> Result<BTreeMap<String, u64>, Failure> {
-    let mut sums = BTreeMap::new();
-    for row in pages(admin, "/admin/v1/usage", "usage", PAGE).await? {
-        let (Some(customer), Some(units)) = (row["customer"].as_str(), row["units"].as_u64())
-        else {
-            return Err(Failure::failed(format!(
-                "the node sent a usage row without `customer` or `units`: {row}"
-            )));
-        };
-        *sums.entry(customer.to_owned()).or_default() += units;
-    }
-    Ok(sums)
 }
 
 /// Appends the filters that have a value to `path` as query parameters.

@@ -1,12 +1,14 @@
-//! The plan, the customers and the test keys of one run.
+//! The plans, the customers and the keys of one run.
 //!
-//! Every id begins with the run's name, and no other record is ever changed. The catalog cannot
-//! delete records, so the cleanup revokes the keys and cancels the licenses.
+//! In an operator's cluster, every id begins with the run's name, and no other record is ever
+//! changed. The catalog cannot delete records, so the cleanup revokes the keys and cancels the
+//! licenses.
 
-use crate::admin::client::{AdminClient, IDEMPOTENCY_KEY, draw_key};
+use crate::admin::client::{AdminClient, IDEMPOTENCY_KEY, Patience, draw_key};
 use crate::admin::responses::pages;
 use crate::cli::output::{Exit, Failure};
 use serde_json::{Value, json};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -20,12 +22,11 @@ use tollgate_core::protocol::version::CLUSTER_VERSION_3;
 /// The number of customers whose quota the load uses up. They come first.
 pub(super) const SMALL_CUSTOMERS: usize = 6;
 
-/// The number of customers. Those after the small ones never run out, so they show whether the
-/// cluster serves.
+/// The number of customers in an operator's cluster. Those after the small ones never run out.
 pub(super) const CUSTOMERS: usize = 12;
 
 /// The quota of the plan, which no run can use up.
-const AMPLE_QUOTA: u64 = 1_000_000_000;
+pub(crate) const AMPLE_QUOTA: u64 = 1_000_000_000;
 
 /// The name of the plan's only limit.
 const LIMIT: &str = "tollgate-chaos";
@@ -45,19 +46,45 @@ pub(crate) struct Key {
     pub(crate) customer: usize,
 }
 
+impl Key {
+    /// Makes a key for the customer with this index and id.
+    pub(crate) fn new(
+        environment: Environment,
+        (customer, id): (usize, &str),
+        random: &[u8; RANDOM_BYTES],
+    ) -> Self {
+        let composed = credential::compose(environment, Slot::of(id), random);
+        Self {
+            id: composed.key.to_string(),
+            credential: composed.text.into(),
+            customer,
+        }
+    }
+}
+
 /// A customer. Its one license has the same id.
+#[derive(Clone)]
 pub(crate) struct Customer {
     pub(crate) id: String,
-    /// The highest quota that it has during the run.
+    pub(crate) plan: String,
+    /// The quota that its license has at the start.
     pub(crate) quota: u64,
+    /// The name and the units of each further quota of its plan, which starts again every window.
+    pub(crate) windows: &'static [(&'static str, u64)],
     pub(crate) key: Key,
 }
 
 /// The records of a run, and the client that creates them.
-pub(super) struct TestCatalog {
-    admin: AdminClient,
-    name: String,
-    pub(super) customers: Vec<Customer>,
+pub(crate) struct TestCatalog {
+    pub(crate) admin: AdminClient,
+    pub(crate) name: String,
+    /// A run uses live keys only if the cluster is its own.
+    pub(crate) environment: Environment,
+    /// The name of the quota that every plan has.
+    pub(crate) limit: &'static str,
+    pub(crate) customers: Vec<Customer>,
+    /// The customers that never run out, and so show whether the cluster serves.
+    pub(crate) ample: Range<usize>,
 }
 
 /// Checks that the caller's role, the cluster's version and its approval policy allow a run.
@@ -123,20 +150,30 @@ pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
     }
 }
 
-fn generate_key(customer: usize, customer_id: &str) -> Result<Key, Failure> {
+fn generate_key(environment: Environment, customer: (usize, &str)) -> Result<Key, Failure> {
     let mut random = [0; RANDOM_BYTES];
     getrandom::fill(&mut random).map_err(Failure::failed)?;
-    let composed = credential::compose(Environment::Test, Slot::of(customer_id), &random);
-    Ok(Key {
-        id: composed.key.to_string(),
-        credential: composed.text.into(),
-        customer,
-    })
+    Ok(Key::new(environment, customer, &random))
+}
+
+/// The plan of a run in an operator's cluster. It has what `route` requires.
+pub(super) fn plan_for(name: &str, route: Option<&Route>) -> Value {
+    let mut plan = json!({
+        "id": name,
+        "limit": [{ "name": LIMIT, "quota": AMPLE_QUOTA, "window": "open" }],
+    });
+    if let Some(route) = route.filter(|route| !route.scopes.is_empty()) {
+        plan["scopes"] = json!(route.scopes);
+    }
+    if let Some(feature) = route.and_then(|route| route.feature.as_ref()) {
+        plan["features"] = json!([feature]);
+    }
+    plan
 }
 
 impl TestCatalog {
-    /// Prepares the records without creating them. The small customers get quotas that run out one
-    /// after the other if each customer sends `checks_each` checks.
+    /// Prepares the records for an operator's cluster. The small customers get quotas that run out
+    /// one after the other if each customer sends `checks_each` checks.
     pub(super) fn new(admin: AdminClient, name: &str, checks_each: u64) -> Result<Self, Failure> {
         let customer = |index: usize| {
             let id = format!("{name}-{:02}", index + 1);
@@ -144,38 +181,39 @@ impl TestCatalog {
                 true => (checks_each * (index as u64 + 1) / (SMALL_CUSTOMERS as u64 + 1)).max(1),
                 false => AMPLE_QUOTA,
             };
-            let key = generate_key(index, &id)?;
-            Ok(Customer { id, quota, key })
+            Ok(Customer {
+                key: generate_key(Environment::Test, (index, &id))?,
+                id,
+                plan: name.to_owned(),
+                quota,
+                windows: &[],
+            })
         };
         Ok(Self {
+            // A change must get past a node that a fault has frozen, while the fault is active.
+            admin: admin.patient(Patience {
+                handshake: Duration::from_secs(2),
+                ..Patience::default()
+            }),
+            name: name.to_owned(),
+            environment: Environment::Test,
+            limit: LIMIT,
             customers: (0..CUSTOMERS)
                 .map(customer)
                 .collect::<Result<_, Failure>>()?,
-            name: name.to_owned(),
-            admin,
+            ample: SMALL_CUSTOMERS..CUSTOMERS,
         })
     }
 
-    /// Creates all records in one change. The plan has what `route` requires.
-    pub(super) async fn create(
-        &self,
-        route: Option<&Route>,
-        deadline: Instant,
-    ) -> Result<(), Failure> {
-        let mut plan = json!({
-            "id": self.name,
-            "limit": [{ "name": LIMIT, "quota": AMPLE_QUOTA, "window": "open" }],
-        });
-        if let Some(route) = route.filter(|route| !route.scopes.is_empty()) {
-            plan["scopes"] = json!(route.scopes);
-        }
-        if let Some(feature) = route.and_then(|route| route.feature.as_ref()) {
-            plan["features"] = json!([feature]);
-        }
-        let customer = |it: &Customer| json!({ "id": it.id, "name": "Chaos test, never billed" });
+    /// Creates `plans` and all other records in one change.
+    pub(crate) async fn create(&self, plans: &[Value], deadline: Instant) -> Result<(), Failure> {
+        let customer = |it: &Customer| match self.environment {
+            Environment::Test => json!({ "id": it.id, "name": "Chaos test, never billed" }),
+            Environment::Live => json!({ "id": it.id }),
+        };
         let keys = self.customers.iter().map(|it| self.key_entry(&it.key));
         let file = json!({
-            "plan": [plan],
+            "plan": plans,
             "customer": self.customers.iter().map(customer).collect::<Vec<_>>(),
             "license": self.license_entries("active"),
             "key": keys.collect::<Result<Vec<_>, _>>()?,
@@ -183,10 +221,21 @@ impl TestCatalog {
         self.apply(file, "set up", deadline).await
     }
 
+    pub(super) async fn set_quota(
+        &self,
+        customer: usize,
+        quota: u64,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let license = self.license_entry(&self.customers[customer], "active", quota);
+        self.apply(json!({ "license": [license] }), "raise a quota", deadline)
+            .await
+    }
+
     /// Generates another key, for the ample customer whose turn it is in this round.
     pub(super) fn extra_key(&self, round: usize) -> Result<Key, Failure> {
-        let customer = SMALL_CUSTOMERS + round % (CUSTOMERS - SMALL_CUSTOMERS);
-        generate_key(customer, &self.customers[customer].id)
+        let customer = self.ample.start + round % self.ample.len();
+        generate_key(self.environment, (customer, &self.customers[customer].id))
     }
 
     pub(super) async fn create_key(&self, key: &Key, deadline: Instant) -> Result<(), Failure> {
@@ -219,16 +268,18 @@ impl TestCatalog {
     }
 
     fn license_entries(&self, status: &str) -> Vec<Value> {
-        let entry = |customer: &Customer| {
-            json!({
-                "id": customer.id,
-                "customer": customer.id,
-                "plan": self.name,
-                "status": status,
-                "override": [{ "limit": LIMIT, "quota": customer.quota }],
-            })
-        };
+        let entry = |customer: &Customer| self.license_entry(customer, status, customer.quota);
         self.customers.iter().map(entry).collect()
+    }
+
+    fn license_entry(&self, customer: &Customer, status: &str, quota: u64) -> Value {
+        json!({
+            "id": customer.id,
+            "customer": customer.id,
+            "plan": customer.plan,
+            "status": status,
+            "override": [{ "limit": self.limit, "quota": quota }],
+        })
     }
 
     fn key_entry(&self, key: &Key) -> Result<Value, Failure> {
@@ -236,7 +287,7 @@ impl TestCatalog {
         Ok(json!({
             "id": key.id,
             "license": self.customers[key.customer].id,
-            "environment": "test",
+            "environment": self.environment.to_string(),
             "secret_sha256": tollgate_core::base::hex::encode(&presented.secret_sha256()),
         }))
     }

@@ -38,7 +38,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// An edge, and the idle connections to it.
-pub(crate) struct Edge {
+pub(super) struct Edge {
     pub(super) host: HostPort,
     address: Mutex<SocketAddr>,
     idle: Mutex<Vec<Client>>,
@@ -46,7 +46,7 @@ pub(crate) struct Edge {
 
 impl Edge {
     /// Finds an address of `host` that accepts connections.
-    pub(crate) async fn find(host: &HostPort) -> Result<Self, Failure> {
+    pub(super) async fn find(host: &HostPort) -> Result<Self, Failure> {
         Ok(Self {
             address: Mutex::new(listening_address(host).await?),
             host: host.clone(),
@@ -113,7 +113,7 @@ pub(crate) struct Load {
 
 impl Load {
     /// Starts the run's clock.
-    pub(crate) fn new(edges: Vec<Edge>, customers: &[Customer], route: Option<&Route>) -> Self {
+    pub(super) fn new(edges: Vec<Edge>, customers: &[Customer], route: Option<&Route>) -> Self {
         let (method, path) = request_for(route.map_or("GET /", |route| &route.pattern));
         let credentials = customers.iter().map(|it| Arc::clone(&it.key.credential));
         Self {
@@ -203,7 +203,7 @@ impl Load {
 
     /// Repeats a check at every edge until it is `allowed` or not, as expected. The caller sets the
     /// deadline, and `obstacle` then says what was still wrong.
-    pub(crate) async fn await_answer(
+    pub(super) async fn await_answer(
         self: &Arc<Self>,
         key: KeyIndex,
         allowed: bool,

@@ -24,6 +24,8 @@ pub(crate) struct Admission {
 #[derive(Default)]
 pub(crate) struct Quota {
     pub(crate) usage: LimitUse,
+    /// See [`Customer::windows`].
+    pub(crate) windows: &'static [(&'static str, u64)],
     /// The total of `usage.admitted`.
     pub(crate) admitted: u64,
     /// When the admitted units first exceeded the limit.
@@ -38,18 +40,18 @@ pub(crate) struct Quota {
 
 impl Quota {
     /// The units that were admitted beyond the limit.
-    pub(crate) fn over_issued(&self) -> u64 {
-        self.admitted.saturating_sub(self.usage.limit)
+    pub(super) fn over_issued(&self) -> u64 {
+        self.admitted.saturating_sub(self.usage.final_limit())
     }
 
     /// The admitted units that are missing from a count of the cluster.
-    pub(crate) fn missing_from(&self, counted: u64) -> u64 {
+    pub(super) fn missing_from(&self, counted: u64) -> u64 {
         self.admitted.saturating_sub(counted)
     }
 
     /// The units in a count of the cluster that nobody can have been admitted. A check without a
     /// response may have been, so it explains up to its cost.
-    pub(crate) fn surplus_in(&self, counted: u64) -> u64 {
+    pub(super) fn surplus_in(&self, counted: u64) -> u64 {
         counted.saturating_sub(self.admitted + self.usage.unknown)
     }
 }
@@ -95,13 +97,14 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    pub(crate) fn new(customers: &[Customer]) -> Self {
+    pub(super) fn new(customers: &[Customer]) -> Self {
         let quota = |customer: &Customer| Quota {
             usage: LimitUse {
                 name: customer.id.clone(),
                 limit: customer.quota,
                 ..LimitUse::default()
             },
+            windows: customer.windows,
             ..Quota::default()
         };
         Self {
@@ -111,7 +114,7 @@ impl Observed {
     }
 
     /// Registers a key before it is created, so that the cleanup cannot miss it.
-    pub(super) fn add_key(&mut self, key: Key) -> usize {
+    pub(crate) fn add_key(&mut self, key: Key) -> usize {
         self.extra_keys.push(ExtraKey {
             key,
             revoked_at_ms: None,

@@ -1,15 +1,16 @@
 //! Reads what the cluster recorded about a run: its usage, its accounts and the audit log.
 
-use super::catalog::{Customer, retry};
+use super::catalog::{TestCatalog, retry};
 use crate::admin::client::AdminClient;
-use crate::admin::responses::{Accounts, pages};
+use crate::admin::responses::{filtered, pages};
 use crate::cli::output::Failure;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::ledger::{Account, UsageTotal};
 use tollgate_api::statements::Statement;
+use tollgate_core::model::account::Environment;
 use tollgate_core::protocol::audit::{Action, AuditEntry, AuditHead, verify_from};
 
 const PAGE: usize = 1000;
@@ -19,61 +20,94 @@ pub(super) const READ_AGAIN: Duration = Duration::from_millis(250);
 
 /// What the ledger holds about one customer.
 #[derive(Debug, Default)]
-pub(super) struct Books {
+pub(crate) struct Books {
     /// The metered units on the meter `requests`.
-    pub(super) metered: u64,
+    pub(crate) metered: u64,
     /// The units on any meter that were recorded as live usage.
     pub(super) live: u64,
     /// The units on the customer's statements.
     pub(super) on_statements: u64,
-    pub(super) accounts: Vec<Account>,
+    /// The accounts of the quota that every customer has.
+    pub(crate) accounts: Vec<Account>,
+    /// The accounts of further quotas, by the name of the limit.
+    pub(crate) windows: BTreeMap<String, Vec<Account>>,
 }
 
+impl Books {
+    /// The accounts of all quotas.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Account> {
+        self.accounts.iter().chain(self.windows.values().flatten())
+    }
+
+    /// The accounts of one further quota, one for each window.
+    pub(crate) fn of_window(&self, limit: &str) -> &[Account] {
+        self.windows.get(limit).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// Reads the run's rows of a listing, whose parameter `filter` selects one customer's. An operator's
+/// cluster may be large, so the whole listing is read only if the cluster is the run's own.
 async fn rows<T: serde::de::DeserializeOwned>(
     admin: &AdminClient,
+    catalog: &TestCatalog,
     kind: &str,
-    license: &str,
+    filter: &str,
 ) -> Result<Vec<T>, Failure> {
-    let path = format!("/admin/v1/{kind}?license={license}");
-    let rows = pages(admin, &path, kind, PAGE).await?;
+    let ids = match catalog.environment {
+        Environment::Test => catalog.customers.iter().map(|it| Some(&*it.id)).collect(),
+        Environment::Live => vec![None],
+    };
+    let mut rows = Vec::new();
+    for id in ids {
+        let path = filtered(&format!("/admin/v1/{kind}"), &[(filter, id)]);
+        rows.extend(pages(admin, &path, kind, PAGE).await?);
+    }
     serde_json::from_value(rows.into()).map_err(Failure::failed)
 }
 
 /// Reads the metered units of all customers together.
-pub(super) async fn metered(admin: &AdminClient, customers: &[Customer]) -> Result<u64, Failure> {
-    let mut sum = 0;
-    for customer in customers {
-        sum += requests(&rows(admin, "usage", &customer.id).await?);
-    }
-    Ok(sum)
+pub(super) async fn metered(admin: &AdminClient, catalog: &TestCatalog) -> Result<u64, Failure> {
+    let usage: Vec<UsageTotal> = rows(admin, catalog, "usage", "license").await?;
+    Ok(usage.iter().map(requests).sum())
 }
 
-fn requests(usage: &[UsageTotal]) -> u64 {
-    let requests = usage.iter().filter(|row| row.meter == "requests");
-    requests.map(|row| row.units).sum()
+fn requests(row: &UsageTotal) -> u64 {
+    if row.meter == "requests" {
+        row.units
+    } else {
+        0
+    }
 }
 
 /// Reads the books of each customer.
 pub(super) async fn books(
     admin: &AdminClient,
-    customers: &[Customer],
+    catalog: &TestCatalog,
 ) -> Result<Vec<Books>, Failure> {
-    let mut books = Vec::new();
-    for Customer { id, .. } in customers {
-        let statements: Vec<Statement> = rows(admin, "statements", id).await?;
-        let usage: Vec<UsageTotal> = rows(admin, "usage", id).await?;
-        let test = tollgate_core::model::account::Environment::Test;
-        let live = usage.iter().filter(|row| row.environment != test);
-        let billed = statements.iter().flat_map(|statement| &statement.meters);
-        let accounts = Accounts::read(admin, Some(id)).await?;
-        books.push(Books {
-            metered: requests(&usage),
-            live: live.map(|row| row.units).sum(),
-            on_statements: billed.map(|meter| meter.units).sum(),
-            accounts: accounts.iter().cloned().collect(),
-        });
+    let mut books = BTreeMap::<String, Books>::new();
+    for row in rows::<Statement>(admin, catalog, "statements", "license").await? {
+        let units: u64 = row.meters.iter().map(|meter| meter.units).sum();
+        books.entry(row.license).or_default().on_statements += units;
     }
-    Ok(books)
+    for row in rows::<UsageTotal>(admin, catalog, "usage", "license").await? {
+        let books = books.entry(row.license.clone()).or_default();
+        books.metered += requests(&row);
+        if row.environment != Environment::Test {
+            books.live += row.units;
+        }
+    }
+    for row in rows::<Account>(admin, catalog, "accounts", "customer").await? {
+        let part = |n| row.account.split('/').nth(n).unwrap_or_default().to_owned();
+        let (books, limit) = (books.entry(part(1)).or_default(), part(4));
+        match limit == catalog.limit {
+            true => books.accounts.push(row),
+            false => books.windows.entry(limit).or_default().push(row),
+        }
+    }
+    let customers = catalog.customers.iter();
+    Ok(customers
+        .map(|it| books.remove(&it.id).unwrap_or_default())
+        .collect())
 }
 
 /// What one node's audit log showed.

@@ -1,22 +1,20 @@
-//! Runs a chaos test against an operator's cluster, from the first check of access to the cleanup.
+//! The steps of a chaos test: it injects a fault, waits for the recovery, and judges the result.
 //!
 //! Only one fault is active at a time, and the next one starts only after the cluster has
 //! recovered. Anything unexpected ends the schedule, so that a cluster in trouble gets no more
 //! faults.
 
-use super::catalog::{self, CUSTOMERS, RETRY_DELAY, SMALL_CUSTOMERS, TestCatalog, retry};
+use super::catalog::{self, RETRY_DELAY, TestCatalog, retry};
 use super::checker;
-use super::hooks::Shell;
-use super::load::{Edge, Load, TURNS};
+use super::load::{Edge, Load};
 use super::observed::{KeyIndex, Observed, millis};
 use super::recorded::{self, AuditLog, Books, READ_AGAIN};
-use super::report::text::{moment, span};
-use super::report::{Fault, Recovery, Report};
-use super::schedule::Step;
-use crate::admin::client::{AdminClient, Patience};
-use crate::cli::args::Chaos;
+use super::report::text::span;
+use super::report::{Fault, LimitChange, Recovery, Report};
+use crate::admin::client::AdminClient;
 use crate::cli::host::HostPort;
-use crate::cli::output::{Exit, Failure, note};
+use crate::cli::output::{Exit, Failure};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -26,28 +24,34 @@ use tollgate_api::catalog::Route;
 use tollgate_api::cluster::NodeStatus;
 use tollgate_core::protocol::audit::AuditHead;
 
-const STATUS: &str = "/admin/v1/status";
+pub(crate) const STATUS: &str = "/admin/v1/status";
+
+/// The polling interval while the time that something takes is measured.
+pub(crate) const ASK_EVERY: Duration = Duration::from_millis(10);
 
 /// Usage counts as completely reported once the ledger's total has not changed for this long.
 const USAGE_SETTLES: Duration = Duration::from_secs(5);
 
 /// A cluster that has passed the checks that change nothing.
 pub(crate) struct Target {
-    admin: AdminClient,
+    pub(super) admin: AdminClient,
     nodes: Vec<(HostPort, AdminClient)>,
     edges: Vec<Edge>,
-    route: Option<Route>,
+    pub(super) route: Option<Route>,
     audit_anchor: AuditHead,
 }
 
 impl Target {
     /// Checks that every node and edge can be reached, and that the run will be allowed.
-    pub(crate) async fn inspect(args: &Chaos) -> Result<Self, Failure> {
-        let admin = AdminClient::from_args(&args.admin).await?;
+    pub(crate) async fn inspect(
+        admin: AdminClient,
+        node_hosts: &[HostPort],
+        edge_hosts: &[HostPort],
+    ) -> Result<Self, Failure> {
         catalog::check_access(&admin).await?;
         let (mut nodes, mut edges) = (Vec::new(), Vec::new());
         let (mut voters, mut named) = (BTreeSet::new(), BTreeSet::new());
-        for host in &args.admin.addr {
+        for host in node_hosts {
             let node = admin.at_host(host).await?;
             let status: NodeStatus = node.get(STATUS).await?;
             named.insert(status.node);
@@ -60,7 +64,7 @@ impl Target {
                  whether that node has recovered, and the next fault could cost the majority"
             )));
         }
-        for host in &args.edge {
+        for host in edge_hosts {
             edges.push(Edge::find(host).await?);
         }
         Ok(Self {
@@ -74,7 +78,7 @@ impl Target {
 }
 
 /// Why the schedule ended early.
-enum Abort {
+pub(crate) enum Abort {
     /// The process received a signal.
     Interrupted,
     /// Service did not return. The message says what still failed.
@@ -83,190 +87,104 @@ enum Abort {
     Problem(String),
 }
 
-struct Run<'a> {
-    args: &'a Chaos,
+impl From<Failure> for Abort {
+    fn from(failure: Failure) -> Self {
+        Self::Problem(failure.message)
+    }
+}
+
+/// How patient a run is, and how it talks to the user.
+pub(crate) struct Settings {
+    /// The longest wait for the cluster.
+    pub(crate) recovery_timeout: Duration,
+    /// Becomes true when the run must end early.
+    pub(crate) interrupted: watch::Receiver<bool>,
+    pub(crate) narrate: Narrator,
+}
+
+/// Shows a step. It also gets the milliseconds since the load started.
+pub(crate) type Narrator = Box<dyn Fn(u64, &str)>;
+
+/// A test in progress.
+pub(crate) struct Run {
+    pub(crate) catalog: TestCatalog,
+    pub(crate) load: Arc<Load>,
     admin: AdminClient,
     nodes: Vec<(HostPort, AdminClient)>,
-    catalog: TestCatalog,
-    load: Arc<Load>,
-    shell: &'a Shell,
-    interrupted: watch::Receiver<bool>,
+    audit_anchor: AuditHead,
+    settings: Settings,
+    report: RefCell<Report>,
 }
 
-/// Runs the test under the given `name`, and returns a report without its title and setup.
-/// `interrupted` becomes true when the run must end early.
-///
-/// It fails only if the test's records cannot be created. Later problems are part of the report.
-pub(crate) async fn run(
-    args: &Chaos,
-    target: Target,
-    name: &str,
-    steps: &[Step<'_>],
-    shell: &Shell,
-    interrupted: watch::Receiver<bool>,
-) -> Result<Report, Failure> {
-    let checks_each = u64::from(args.rate) * args.duration.as_secs() / TURNS as u64;
-    // A change must get past a node that a fault has frozen, while the fault is still active.
-    let impatient = target.admin.clone().patient(Patience {
-        handshake: Duration::from_secs(2),
-        ..Patience::default()
-    });
-    let catalog = TestCatalog::new(impatient, name, checks_each)?;
-    let route = target.route.as_ref();
-    note(format!(
-        "Creating the plan, customers and test keys of {name}."
-    ));
-    let deadline = Instant::now() + args.recovery_timeout;
-    if let Err(mut failure) = catalog.create(route, deadline).await {
-        if failure.exit == Exit::Unavailable {
-            failure.message.push_str(&format!(
-                "\nNo fault was injected. If licenses whose ids begin with {name} appear, you can \
-                 cancel them. Nobody has the secrets of their keys."
-            ));
+impl Run {
+    /// Starts the run's clock. The records of `catalog` must exist.
+    pub(crate) fn new(target: Target, catalog: TestCatalog, settings: Settings) -> Self {
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+        let load = Load::new(target.edges, &catalog.customers, target.route.as_ref());
+        Self {
+            report: RefCell::new(Report {
+                started_at: since_epoch.unwrap_or_default().as_secs(),
+                recovery_target_ms: Some(millis(settings.recovery_timeout)),
+                ..Report::default()
+            }),
+            catalog,
+            load: Arc::new(load),
+            admin: target.admin,
+            nodes: target.nodes,
+            audit_anchor: target.audit_anchor,
+            settings,
         }
-        return Err(failure);
     }
 
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    let mut report = Report {
-        started_at: since_epoch.unwrap_or_default().as_secs(),
-        recovery_target_ms: Some(millis(args.recovery_timeout)),
-        ..Report::default()
-    };
-    let run = Run {
-        load: Arc::new(Load::new(target.edges, &catalog.customers, route)),
-        admin: target.admin,
-        nodes: target.nodes,
-        args,
-        catalog,
-        shell,
-        interrupted,
-    };
-    tokio::spawn(Arc::clone(&run.load).steady(args.rate));
-    let ended = run.exercise(steps, &mut report.faults).await;
-    report.duration_ms = run.load.now_ms();
-    let mut observed = run.load.finish().await;
-
-    let mut obstacle = "";
-    match &ended {
-        Ok(()) => {}
-        Err(Abort::Interrupted) => report.problems.push("The run was interrupted.".to_owned()),
-        Err(Abort::Problem(problem)) => report.problems.push(problem.clone()),
-        Err(Abort::NoService(why)) => obstacle = why.as_str(),
-    }
-    run.say("Comparing the answers with the ledger and the audit log.");
-    let reading = run.read_cluster(&observed, target.audit_anchor);
-    let (books, logs) = run.unless_interrupted(reading).await.unwrap_or_default();
-    let edges = &args.edge;
-    report.properties = vec![
-        checker::quotas_hold(&observed.quotas, &books),
-        checker::metering_is_bounded(&observed.quotas, &books),
-        checker::revocations_hold(
-            &observed.extra_keys,
-            edges,
-            run.revocation_bound_ms(),
-            ended.is_ok(),
-        ),
-        checker::service_returns(&report.faults, millis(args.recovery_timeout), obstacle),
-        checker::audit_chain_is_intact(target.audit_anchor.0, &logs),
-        checker::nothing_is_billed(&observed.quotas, &books),
-    ];
-
-    run.say("Revoking the test keys and cancelling their licenses.");
-    observed.extra_keys.retain(|it| it.revoked_at_ms.is_none());
-    let active: Vec<_> = observed.extra_keys.into_iter().map(|it| it.key).collect();
-    match run.catalog.clean_up(&active, run.deadline()).await {
-        Ok(()) => report.notes.push(format!(
-            "The test keys were revoked and their licenses cancelled. The plan and the customers \
-             whose ids begin with {name} stay in the catalog, which never deletes records."
-        )),
-        Err(failure) => report.problems.push(format!(
-            "The cleanup failed, so cancel the licenses whose ids begin with {name} yourself: \
-             {failure}"
-        )),
-    }
-    report.traffic = observed.traffic;
-    report.limits = observed.quotas.into_iter().map(|it| it.usage).collect();
-    for (limit, books) in report.limits.iter_mut().zip(&books) {
-        limit.metered = Some(books.metered);
-    }
-    Ok(report)
-}
-
-impl Run<'_> {
-    fn say(&self, message: &str) {
-        note(format!("{:>7}  {message}", moment(self.load.now_ms())));
+    pub(crate) fn say(&self, message: &str) {
+        (self.settings.narrate)(self.load.now_ms(), message);
     }
 
     /// The end of a wait for the cluster that begins now.
-    fn deadline(&self) -> Instant {
-        Instant::now() + self.args.recovery_timeout
+    pub(crate) fn deadline(&self) -> Instant {
+        Instant::now() + self.settings.recovery_timeout
     }
 
-    fn revocation_bound_ms(&self) -> u64 {
-        checker::revocation_bound_ms(millis(self.args.max_stale))
-    }
-
-    async fn unless_interrupted<T>(&self, work: impl Future<Output = T>) -> Result<T, Abort> {
-        let mut interrupted = self.interrupted.clone();
+    pub(super) async fn unless_interrupted<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Abort> {
+        let mut interrupted = self.settings.interrupted.clone();
         tokio::select! {
             biased;
-            _ = interrupted.wait_for(|interrupted| *interrupted) => Err(Abort::Interrupted),
+            Ok(_) = interrupted.wait_for(|interrupted| *interrupted) => Err(Abort::Interrupted),
             result = work => Ok(result),
         }
     }
 
-    /// Injects the faults, and then tries what the steady load may have missed.
-    async fn exercise(&self, steps: &[Step<'_>], faults: &mut Vec<Fault>) -> Result<(), Abort> {
-        let mut key = self.await_service().await.map_err(|abort| match abort {
+    /// Waits for full service before the first fault, and returns the extra key that proved it.
+    pub(crate) async fn begin(&self) -> Result<usize, Abort> {
+        self.await_service().await.map_err(|abort| match abort {
             Abort::NoService(why) => Abort::Problem(format!(
                 "No fault was injected, because the cluster did not serve the test keys: {why}"
             )),
             other => other,
-        })?;
-        for (number, step) in (1..).zip(steps) {
-            self.unless_interrupted(sleep(step.pause)).await?;
-            self.say(&format!(
-                "Fault {number} of {}: {}.",
-                steps.len(),
-                step.label()
-            ));
-            key = self.inject(step, key, faults).await?;
-        }
-        self.unless_interrupted(self.use_up_quotas()).await?;
-        self.unless_interrupted(self.try_revoked_keys()).await?
+        })
     }
 
-    /// Injects one fault, revokes the extra key `key` meanwhile, and waits for the recovery. Returns
-    /// the extra key that proved the recovery.
-    async fn inject(
+    /// Injects one fault, which lasts as long as `during`, and waits for the recovery. `stop` runs
+    /// even if `start` failed. Returns the extra key that proved the recovery.
+    pub(crate) async fn inject(
         &self,
-        step: &Step<'_>,
-        key: usize,
-        faults: &mut Vec<Fault>,
+        (kind, detail): (&str, &str),
+        start: impl Future<Output = Result<(), String>>,
+        during: impl Future<Output = ()>,
+        stop: impl Future<Output = Result<(), String>>,
     ) -> Result<usize, Abort> {
-        let (hook, label) = (step.fault, step.label());
-        let command = async |which: &str, command: &str| {
-            let label = format!("The {which} command of {label}");
-            self.shell
-                .run(&label, command, step.target, hook.timeout)
-                .await
-        };
         let start_ms = self.load.now_ms();
-        // Nothing may return between here and the stop command. A signal lets the start command
-        // finish, because the stop command could otherwise overtake it on a remote machine.
-        let started = command("start", &hook.start).await;
+        // Nothing may return between here and `stop`. A signal lets `start` finish, because a stop
+        // command could otherwise overtake the start command on a remote machine.
+        let started = start.await;
         if started.is_ok() {
-            let fault_ends = Instant::now() + step.length;
-            let during = async {
-                // If the fault prevents the revocation, it is repeated after the recovery.
-                let _ = timeout_at(fault_ends, self.revoke(key, fault_ends)).await;
-                tokio::time::sleep_until(fault_ends).await;
-            };
             // The wait for service reports an interruption.
             let _ = self.unless_interrupted(during).await;
         }
-        let stopped = command("stop", &hook.stop).await;
+        let stopped = stop.await;
         let stopped =
             stopped.map_err(|problem| format!("{problem} The fault may still be active."));
         let end_ms = self.load.now_ms();
@@ -282,9 +200,9 @@ impl Run<'_> {
             Err(Abort::Problem(problems.join(" ")))
         };
         let took_ms = self.load.now_ms() - end_ms;
-        faults.push(Fault {
-            kind: hook.name.clone(),
-            detail: step.target.to_owned(),
+        self.report.borrow_mut().faults.push(Fault {
+            kind: kind.to_owned(),
+            detail: detail.to_owned(),
             start_ms,
             end_ms,
             recovery: match &served {
@@ -298,15 +216,39 @@ impl Run<'_> {
             "Service was back {} after the fault.",
             span(took_ms)
         ));
-        let revoked = self
-            .unless_interrupted(self.revoke(key, self.deadline()))
-            .await?;
-        revoked.map_err(|failure| Abort::Problem(format!("A revocation failed: {failure}")))?;
         Ok(next_key)
     }
 
+    /// Raises a customer's quota.
+    pub(crate) async fn raise(&self, customer: usize, limit: u64) -> Result<(), Failure> {
+        // Edges may admit more before the change is acknowledged.
+        let at_ms = self.load.now_ms();
+        let change = LimitChange { at_ms, limit };
+        self.load.observed().quotas[customer]
+            .usage
+            .changes
+            .push(change);
+        self.catalog
+            .set_quota(customer, limit, self.deadline())
+            .await
+    }
+
+    /// Returns how many milliseconds pass until every edge has `allowed` a key or not, as expected.
+    pub(crate) async fn time_answer(&self, key: KeyIndex, allowed: bool) -> Result<u64, Abort> {
+        let (began, mut obstacle) = (Instant::now(), String::new());
+        let answered = self
+            .load
+            .await_answer(key, allowed, ASK_EVERY, &mut obstacle);
+        match timeout_at(self.deadline(), answered).await {
+            Ok(()) => Ok(millis(began.elapsed())),
+            Err(_) => Err(Abort::Problem(format!(
+                "A change never arrived: {obstacle}"
+            ))),
+        }
+    }
+
     /// Revokes an extra key, unless that has been done.
-    async fn revoke(&self, index: usize, deadline: Instant) -> Result<(), Failure> {
+    pub(crate) async fn revoke(&self, index: usize, deadline: Instant) -> Result<(), Failure> {
         let (key, revoked_at_ms) = {
             let extra = &self.load.observed().extra_keys[index];
             (extra.key.clone(), extra.revoked_at_ms)
@@ -353,7 +295,7 @@ impl Run<'_> {
         let index = self.load.observed().add_key(key.clone());
         self.catalog.create_key(&key, self.deadline()).await?;
 
-        let ample = (SMALL_CUSTOMERS..CUSTOMERS).map(KeyIndex::Customer);
+        let ample = self.catalog.ample.clone().map(KeyIndex::Customer);
         for key in ample.chain([KeyIndex::Extra(index)]) {
             self.load
                 .await_answer(key, true, RETRY_DELAY, obstacle)
@@ -362,78 +304,50 @@ impl Run<'_> {
         Ok(index)
     }
 
-    /// Asks for the rest of each small quota that the faults kept the steady load from using up,
-    /// and for one unit more.
-    async fn use_up_quotas(&self) {
-        let deadline = self.deadline();
-        for customer in 0..SMALL_CUSTOMERS {
-            let mut cost_max = u64::MAX;
-            for edge in (0..self.load.edges.len()).cycle() {
-                let cost = {
-                    let quota = &self.load.observed().quotas[customer];
-                    let is_done = quota.is_used_up || quota.exceeded_at_ms.is_some();
-                    if is_done || Instant::now() > deadline {
-                        break;
-                    }
-                    (quota.usage.limit - quota.admitted).clamp(1, cost_max)
-                };
-                let answer = self
-                    .load
-                    .check(edge, KeyIndex::Customer(customer), cost)
-                    .await;
-                if !answer.is_ok_and(|answer| answer.allowed) {
-                    cost_max = cost.div_ceil(2);
-                    sleep(RETRY_DELAY).await;
-                }
-            }
-        }
+    /// Stops the load, and returns all that its clients saw.
+    pub(crate) async fn finish(&self) -> Observed {
+        self.report.borrow_mut().duration_ms = self.load.now_ms();
+        self.load.finish().await
     }
 
-    /// Waits until no edge may admit a revoked key any more, and then tries each at every edge.
-    async fn try_revoked_keys(&self) -> Result<(), Abort> {
-        let revoked: Vec<(usize, u64)> = (self.load.observed().extra_keys.iter().enumerate())
-            .filter_map(|(index, key)| Some((index, key.revoked_at_ms?)))
-            .collect();
-        let last_ms = revoked.iter().map(|(_, ms)| *ms).max().unwrap_or(0);
-        let due_ms = last_ms + self.revocation_bound_ms() + 1;
-        self.say(&format!("Trying every revoked key at {}.", moment(due_ms)));
-        sleep(Duration::from_millis(
-            due_ms.saturating_sub(self.load.now_ms()),
-        ))
-        .await;
-        for (index, _) in revoked {
-            for (number, Edge { host, .. }) in self.load.edges.iter().enumerate() {
-                let deadline = self.deadline();
-                loop {
-                    match self.load.check(number, KeyIndex::Extra(index), 1).await {
-                        Ok(answer) if answer.reason != "unavailable" => break,
-                        _ if Instant::now() < deadline => sleep(RETRY_DELAY).await,
-                        _ => {
-                            let problem = format!("The edge at {host} stopped deciding checks.");
-                            return Err(Abort::Problem(problem));
-                        }
-                    }
-                }
-            }
+    /// Reads what the cluster recorded, and checks the properties that every run has. `abort` is why
+    /// the schedule ended early, if it did.
+    pub(crate) async fn judge(
+        &self,
+        observed: &Observed,
+        abort: Option<&Abort>,
+    ) -> (Report, Vec<Books>) {
+        let (mut report, mut obstacle) = (self.report.take(), "");
+        match abort {
+            None => {}
+            Some(Abort::Interrupted) => report.problems.push("The run was interrupted.".to_owned()),
+            Some(Abort::Problem(problem)) => report.problems.push(problem.clone()),
+            Some(Abort::NoService(why)) => obstacle = why.as_str(),
         }
-        Ok(())
+        self.say("Comparing the answers with the ledger and the audit log.");
+        let reading = self.unless_interrupted(self.read_cluster(observed));
+        let (books, logs) = reading.await.unwrap_or_default();
+        let timeout_ms = millis(self.settings.recovery_timeout);
+        report.properties = vec![
+            checker::quotas_hold(&observed.quotas, &books),
+            checker::metering_is_bounded(&observed.quotas, &books),
+            checker::service_returns(&report.faults, timeout_ms, obstacle),
+            checker::audit_chain_is_intact(self.audit_anchor.0, &logs),
+        ];
+        (report, books)
     }
 
     /// Waits for the edges' last reports, and reads the ledger and every node's audit log. The books
     /// are empty if the ledger cannot be read.
-    async fn read_cluster(
-        &self,
-        observed: &Observed,
-        anchor: AuditHead,
-    ) -> (Vec<Books>, Vec<(HostPort, AuditLog)>) {
-        let (admin, customers) = (&self.admin, &self.catalog.customers);
+    async fn read_cluster(&self, observed: &Observed) -> (Vec<Books>, Vec<(HostPort, AuditLog)>) {
+        let (admin, catalog, anchor) = (&self.admin, &self.catalog, self.audit_anchor);
         let most = observed
             .quotas
             .iter()
             .map(|it| it.admitted + it.usage.unknown);
         let (most, deadline) = (most.sum::<u64>(), self.deadline());
         let (mut last, mut changed) = (0, Instant::now());
-        while let Ok(metered) = retry(deadline, || recorded::metered(admin, customers)).await {
+        while let Ok(metered) = retry(deadline, || recorded::metered(admin, catalog)).await {
             if metered != last {
                 (last, changed) = (metered, Instant::now());
             }
@@ -449,7 +363,7 @@ impl Run<'_> {
             sleep(READ_AGAIN).await;
         }
         let deadline = self.deadline();
-        let books = retry(deadline, || recorded::books(admin, customers)).await;
+        let books = retry(deadline, || recorded::books(admin, catalog)).await;
         let books = books.unwrap_or_else(|failure| {
             self.say(&format!("The ledger could not be read: {failure}"));
             Vec::new()

@@ -2,10 +2,12 @@
 //!
 //! The test itself is in [`crate::chaos`]. This module handles the options, signals and output.
 
+use crate::admin::client::AdminClient;
 use crate::chaos::hooks::{Hooks, Shell};
+use crate::chaos::operator;
 use crate::chaos::report::text::{count, span};
-use crate::chaos::report::{Fact, Report, Status, Verdict};
-use crate::chaos::run::{self, Target};
+use crate::chaos::report::{Fact, Report, Verdict};
+use crate::chaos::run::Target;
 use crate::chaos::schedule::{self, Step};
 use crate::cli::args::Chaos;
 use crate::cli::host::HostPort;
@@ -34,7 +36,8 @@ pub async fn run(format: OutputFormat, args: &Chaos) -> Result<(), Failure> {
     let random = || getrandom::u32().map_err(Failure::failed);
     let seed = args.seed.map_or_else(|| random().map(u64::from), Ok)?;
     let steps = schedule::plan(&hooks, seed, args.duration)?;
-    let target = Target::inspect(args).await?;
+    let (nodes, edges) = (&args.admin.addr, &args.edge);
+    let target = Target::inspect(AdminClient::from_args(&args.admin).await?, nodes, edges).await?;
     if args.dry_run {
         return show_schedule(format, seed, &steps);
     }
@@ -44,9 +47,8 @@ pub async fn run(format: OutputFormat, args: &Chaos) -> Result<(), Failure> {
     folder(Some(&directory), "chaos")?;
     let unwritable = |error| Failure::failed(format!("{}: {error}", directory.display()));
     let shell = Shell::new(directory.join("hooks.log")).map_err(unwritable)?;
-    let mut report = run::run(args, target, &name, &steps, &shell, interruptions()?).await?;
+    let mut report = operator::run(args, target, &name, &steps, &shell, interruptions()?).await?;
 
-    let (nodes, edges) = (&args.admin.addr, &args.edge);
     report.title = format!(
         "Chaos test of {} and {}",
         count(nodes.len() as u64, "node"),
@@ -185,22 +187,7 @@ fn show_verdict(
         "report": page,
     });
     show(format, &summary, |_| {
-        let mut lines = Vec::new();
-        for property in &report.properties {
-            let status = match property.status {
-                Status::Held => "held",
-                Status::Violated => "VIOLATED",
-                Status::Untested => "not tested",
-            };
-            lines.push(format!(
-                "{status:<11} {}. {}",
-                property.name, property.measured
-            ));
-            let violations = property.violations.iter();
-            lines.extend(violations.map(|it| format!("{:11} - {}", "", it.evidence)));
-        }
-        lines.push(String::new());
-        lines.extend(report.problems.iter().cloned());
+        let mut lines = report.lines();
         lines.extend(page.map(|page| format!("Report: {page}")));
         lines.push(format!(
             "Replay: {}",

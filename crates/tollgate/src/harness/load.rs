@@ -337,11 +337,6 @@ where
     std::mem::take(&mut *tally.lock().await)
 }
 
-/// True if the edge's `/readyz` endpoint reports that it is ready.
-pub async fn is_ready(addr: SocketAddr) -> bool {
-    fetch(addr, "/readyz").await.is_ok()
-}
-
 /// Fetches an edge's metrics page.
 ///
 /// # Errors

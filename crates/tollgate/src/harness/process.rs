@@ -3,7 +3,8 @@
 use crate::cli::output::Failure;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -106,6 +107,29 @@ impl Process {
             Some(status) => Err(self.exited(status)),
             None => Ok(()),
         }
+    }
+
+    /// Blocks until `/readyz` at `address` reports that the process is ready.
+    ///
+    /// # Errors
+    /// Fails with the end of its log if it exits, or is not ready within `patience`.
+    pub fn await_ready(&mut self, address: SocketAddr, patience: Duration) -> Result<(), Failure> {
+        let is_ready = || -> std::io::Result<bool> {
+            let (mut stream, mut status) = (TcpStream::connect(address)?, [0; 12]);
+            stream.set_read_timeout(Some(patience))?;
+            stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\n\r\n")?;
+            stream.read_exact(&mut status)?;
+            Ok(&status == b"HTTP/1.1 200")
+        };
+        let began = Instant::now();
+        while !is_ready().unwrap_or(false) {
+            self.must_run()?;
+            if began.elapsed() > patience {
+                return Err(self.failure(&format!("was not ready within {} s", patience.as_secs())));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
     }
 
     /// Blocks until the process has exited, and calls `meanwhile` every few milliseconds.

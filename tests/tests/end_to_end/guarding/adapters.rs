@@ -414,10 +414,8 @@ fn a_thousand_concurrent_requests_through_nginx_and_two_edges_use_a_quota_of_300
         let config =
             format!("[http]\nlisten = \"{address}\"\n[edge]\ncold_deadline = \"1m\"\n{settings}");
         std::fs::write(setup.dir().join(&file), config).unwrap();
-        let edge = Process::start(setup.dir(), "edge", &file, &[]);
-        until("an edge", || {
-            get(&address, "/readyz").filter(|(status, _)| *status == 200)
-        });
+        let mut edge = Process::start(setup.dir(), "edge", &file, &[]);
+        edge.await_ready(address);
         edge
     });
     let servers = format!("server {}; server {};", edges[0], edges[1]);

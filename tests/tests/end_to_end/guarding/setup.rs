@@ -1,7 +1,7 @@
 //! A cluster, an edge and an upstream for one test, or for several cases that share them.
 
 use super::upstream::Upstream;
-use crate::process::{Exit, PROGRAM, Process, get, run, until};
+use crate::process::{Exit, PROGRAM, Process, run, until};
 use serde_json::Value;
 use std::fs;
 use std::net::SocketAddr;
@@ -193,10 +193,7 @@ impl Setup {
 
     /// Waits until an edge that was just started is ready.
     pub(super) fn adopt_edge(&mut self, mut edge: Process) {
-        until("the edge to be ready", || {
-            edge.must_run();
-            get(&self.http, "/readyz").filter(|(status, _)| *status == 200)
-        });
+        edge.await_ready(self.http);
         self.edge = Some(edge);
     }
 

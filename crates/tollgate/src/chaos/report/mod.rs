@@ -41,6 +41,27 @@ impl Report {
         page::render(self)
     }
 
+    /// The properties with their evidence and the problems, as lines for a terminal.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for property in &self.properties {
+            let status = match property.status {
+                Status::Held => "held",
+                Status::Violated => "VIOLATED",
+                Status::Untested => "not tested",
+            };
+            lines.push(format!(
+                "{status:<11} {}. {}",
+                property.name, property.measured
+            ));
+            let violations = property.violations.iter();
+            lines.extend(violations.map(|it| format!("{:11} - {}", "", it.evidence)));
+        }
+        lines.push(String::new());
+        lines.extend(self.problems.iter().cloned());
+        lines
+    }
+
     /// Writes `report.json` and `report.html` into `directory`, which is created if necessary.
     ///
     /// # Errors

@@ -3,18 +3,17 @@
 //! The customers are derived from the bundled access log. This module does no I/O, and the same
 //! seed always produces the same scenario. The parent module runs it.
 
-use crate::chaos::catalog::{Customer, Key};
+use crate::chaos::catalog::{AMPLE_QUOTA, Customer, Key};
 use crate::chaos::observed::KeyIndex;
+use crate::chaos::rate::Rate;
 use crate::chaos::schedule::Random;
 use crate::cli::output::Failure;
 use crate::harness::load::Check;
 use crate::logs::parser::AccessLog;
+use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::fmt::Write;
 use std::sync::Arc;
-use tollgate_core::base::ids::Slot;
 use tollgate_core::model::account::Environment;
-use tollgate_core::model::credential;
 
 /// The access log that the repository ships.
 const LOG: &[u8] = include_bytes!("../../../testdata/access.log.gz");
@@ -26,13 +25,13 @@ pub(super) const LIMIT: &str = "calls";
 /// after its window. The daily quota runs out during the demo.
 pub(super) const WINDOWS: [(&str, u64); 2] = [("day", 1_000), ("month", 100_000)];
 
-/// The quota of the plan `standard`, which is more than any client in the log needs.
+/// The usual quota, which is more than any client in the log needs.
 const STANDARD: u64 = 1_000;
 
-/// The quota of the plan `tiny`, which is far too small for most clients.
+/// A quota that is far too small for most clients.
 const TINY: u64 = 3;
 
-/// One in this many clients gets the plan `tiny`.
+/// One in this many clients gets that quota.
 const TINY_EVERY: usize = 4;
 
 /// The quota that is raised during the demo, before and after the change.
@@ -42,14 +41,11 @@ pub(super) const RAISED: (u64, u64) = (50, 400);
 /// varies which edge answers which request.
 const SHUFFLED: usize = 256;
 
-/// The quota of the `hot` customer, which is more than the demo can use up.
-const HOT: u64 = 50_000_000;
-
-/// The rate limit of the `hasty` customer, in units per second.
-pub(super) const RATE: u64 = 200;
-
-/// The burst of that rate limit: the units that can be used at once after a pause.
-pub(super) const BURST: u64 = 100;
+/// The rate limit of the `hasty` customer.
+pub(super) const RATE: Rate = Rate {
+    per_second: 200,
+    burst: 100,
+};
 
 /// When nodes are killed, counted in requests of the log, and which node is killed second.
 ///
@@ -85,8 +81,6 @@ impl Kills {
 pub(super) struct Story {
     /// All customers. The id of one is its address in the log, or a name.
     pub(super) customers: Vec<Customer>,
-    /// The plan of each customer.
-    plans: Vec<&'static str>,
     /// The log's requests, shuffled in blocks of `SHUFFLED`.
     pub(super) requests: Vec<(KeyIndex, Check)>,
     /// When the nodes are killed.
@@ -95,6 +89,8 @@ pub(super) struct Story {
     pub(super) hot: usize,
     /// Index of the customer that exceeds its rate limit.
     pub(super) hasty: usize,
+    /// Index of the customer whose checks show that service has returned after a kill.
+    pub(super) probe: usize,
     /// Index of the customer whose quota is raised.
     pub(super) raised: usize,
     /// Index of the customer whose key is revoked.
@@ -125,25 +121,23 @@ impl Story {
             };
             requests.push((KeyIndex::Customer(index), check));
         }
-        let is_tiny = |index| index % TINY_EVERY == TINY_EVERY - 1;
-        let plan = |index| if is_tiny(index) { "tiny" } else { "standard" };
-        let mut plans: Vec<_> = (0..customers.len()).map(plan).collect();
+        for customer in customers
+            .iter_mut()
+            .skip(TINY_EVERY - 1)
+            .step_by(TINY_EVERY)
+        {
+            customer.quota = TINY;
+        }
         counts.sort_unstable_by(|a, b| b.cmp(a));
         let (raised, revoked) = (counts[0].1, counts[1].1);
-        (plans[raised], plans[revoked]) = ("raised", "standard");
-        let [hot, hasty] = ["hot", "hasty"].map(|id| {
-            customers.push(customer(id, customers.len(), &mut random));
-            plans.push(id);
-            customers.len() - 1
+        (customers[raised].quota, customers[revoked].quota) = (RAISED.0, STANDARD);
+        let [hot, hasty, probe] = ["hot", "hasty", "probe"].map(|id| {
+            let index = customers.len();
+            customers.push(customer(id, index, &mut random));
+            customers[index].quota = AMPLE_QUOTA;
+            index
         });
-        for (customer, plan) in customers.iter_mut().zip(&plans) {
-            customer.quota = match *plan {
-                "tiny" => TINY,
-                "raised" => RAISED.1,
-                "standard" => STANDARD,
-                _ => HOT,
-            };
-        }
+        (customers[hasty].plan, customers[hasty].windows) = ("hasty".to_owned(), &WINDOWS);
         for some in requests.chunks_mut(SHUFFLED) {
             for last in (1..some.len()).rev() {
                 some.swap(last, random.index(last + 1));
@@ -152,44 +146,13 @@ impl Story {
         Ok(Self {
             kills: Kills::draw(requests.len(), &mut random),
             customers,
-            plans,
             requests,
             hot,
             hasty,
+            probe,
             raised,
             revoked,
         })
-    }
-
-    /// The account of a customer.
-    pub(super) fn account(&self, subject: usize) -> String {
-        format!(
-            "live/{}/-/customer/{LIMIT}/open",
-            self.customers[subject].id
-        )
-    }
-
-    /// Returns the catalog file with all plans, customers, licenses and keys.
-    pub(super) fn file(&self) -> String {
-        let mut text = plans(RAISED.0);
-        for (Customer { id, key, .. }, plan) in self.customers.iter().zip(&self.plans) {
-            let hash = credential::parse(&key.credential).map(|it| it.secret_sha256());
-            let hex = tollgate_core::base::hex::encode(&hash.unwrap_or_default());
-            // Writing to a String cannot fail.
-            let _ = write!(
-                text,
-                "[[customer]]\nid = \"{id}\"\n\
-                 [[license]]\nid = \"{id}\"\ncustomer = \"{id}\"\nplan = \"{plan}\"\n\
-                 [[key]]\nid = \"{key}\"\nlicense = \"{id}\"\nsecret_sha256 = \"{hex}\"\n",
-                key = key.id,
-            );
-        }
-        text
-    }
-
-    /// The file that raises one quota.
-    pub(super) fn raise(&self) -> String {
-        plan("raised", RAISED.1)
     }
 }
 
@@ -197,72 +160,39 @@ fn unreadable(error: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("cannot read the bundled access log: {error}"))
 }
 
-fn plans(raised: u64) -> String {
+/// The plans `standard` and `hasty`. Each license overrides the quota with its customer's.
+pub(super) fn plans() -> [Value; 2] {
+    fn quota(name: &str, per: &str, units: u64, window: &str) -> Value {
+        json!({ "name": name, "per": per, "quota": units, "window": window })
+    }
+    let calls = quota(LIMIT, "customer", STANDARD, "open");
+    let [day, month] = WINDOWS.map(|(window, units)| quota(window, "key", units, window));
+    let rate = format!("{}/s", RATE.per_second);
+    let pace = json!({ "name": "pace", "per": "customer", "rate": rate, "burst": RATE.burst });
     [
-        ("standard", STANDARD),
-        ("tiny", TINY),
-        ("raised", raised),
-        ("hot", HOT),
-        ("hasty", HOT),
+        json!({ "id": "standard", "limit": [calls] }),
+        json!({ "id": "hasty", "limit": [calls, day, month, pace] }),
     ]
-    .map(|(id, quota)| plan(id, quota))
-    .concat()
-        // These additional limits belong to the last plan, `hasty`.
-        + &WINDOWS.map(|(window, units)| limit(window, "key", units, window)).concat()
-        + &format!(
-            "[[plan.limit]]\nname = \"pace\"\nmeter = \"requests\"\nper = \"customer\"\n\
-             rate = \"{RATE}/s\"\nburst = {BURST}\n"
-        )
 }
 
-fn plan(id: &str, quota: u64) -> String {
-    format!("[[plan]]\nid = \"{id}\"\n") + &limit(LIMIT, "customer", quota, "open")
-}
-
-fn limit(name: &str, per: &str, quota: u64, window: &str) -> String {
-    format!(
-        "[[plan.limit]]\nname = \"{name}\"\nmeter = \"requests\"\nper = \"{per}\"\nquota = {quota}\n\
-         window = \"{window}\"\n"
-    )
-}
-
-/// A customer without a quota. Its key need not be secret, so it comes from the seed.
-fn customer(id: &str, customer: usize, random: &mut Random) -> Customer {
+/// A customer with the usual quota. Its key need not be secret, so it comes from the seed.
+fn customer(id: &str, index: usize, random: &mut Random) -> Customer {
     let bytes = std::array::from_fn(|_| random.below(256).to_le_bytes()[0]);
-    let composed = credential::compose(Environment::Live, Slot::of(id), &bytes);
-    let key = Key {
-        id: composed.key.to_string(),
-        credential: composed.text.into(),
-        customer,
-    };
     Customer {
         id: id.to_owned(),
-        quota: 0,
-        key,
+        plan: "standard".to_owned(),
+        quota: STANDARD,
+        windows: &[],
+        key: Key::new(Environment::Live, (index, id), &bytes),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_core::catalog::file::CatalogFile;
 
     #[test]
-    fn the_story_is_a_valid_catalog_and_comes_again() {
-        let story = Story::new(1).unwrap();
-        assert_eq!(story.requests.len(), 10_000);
-        let file: CatalogFile = toml::from_str(&story.file()).unwrap();
-        let items = file
-            .validate()
-            .map_err(|problems| format!("{problems:?}"))
-            .unwrap();
-        drop(items);
-        assert_eq!(Story::new(1).unwrap().file(), story.file());
-        assert_ne!(Story::new(2).unwrap().file(), story.file());
-    }
-
-    #[test]
-    fn the_seed_chooses_order_and_moments_within_the_frame() {
+    fn the_seed_chooses_keys_order_and_moments_within_the_frame() {
         let order = |story: &Story| -> Vec<_> {
             story
                 .requests
@@ -279,12 +209,16 @@ mod tests {
         let again = Story::new(1).unwrap();
         assert_eq!(order(&again), order(&first));
         assert_eq!(again.kills, first.kills);
+        assert_eq!(first.requests.len(), 10_000);
+        let key = |story: &Story| story.customers[story.hot].key.id.clone();
+        assert_eq!(key(&again), key(&first));
         let mut kills = Vec::new();
         for seed in 1..=20 {
             let story = Story::new(seed).unwrap();
             // Every request of the log, once.
             assert_eq!(sorted(&story), sorted(&first), "seed {seed}");
             if seed > 1 {
+                assert_ne!(key(&story), key(&first), "seed {seed}");
                 assert_ne!(order(&story), order(&first), "seed {seed}");
             }
             let Kills {

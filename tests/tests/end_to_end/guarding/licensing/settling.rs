@@ -262,10 +262,8 @@ fn two_hundred_parallel_calls_through_envoy_and_two_edges_never_overspend_a_budg
         let config =
             format!("[http]\nlisten = \"{http}\"\n[grpc]\nlisten = \"{grpc}\"\n[edge]\n{settings}");
         std::fs::write(setup.dir().join(&file), config).unwrap();
-        let edge = Process::start(setup.dir(), "edge", &file, &[]);
-        until("an edge", || {
-            get(&http, "/readyz").filter(|(status, _)| *status == 200)
-        });
+        let mut edge = Process::start(setup.dir(), "edge", &file, &[]);
+        edge.await_ready(http);
         edge
     });
     let both = format!(
