@@ -9,7 +9,7 @@ use super::situations::Situation;
 use super::terms::Path;
 use super::world::World;
 use std::time::Duration;
-use tollgate_core::base::ids::{AskNo, Units};
+use tollgate_core::base::ids::{AskNo, Boot, Units};
 use tollgate_core::model::account::AccountId;
 use tollgate_core::model::catalog::{OnUnavailable, Overage};
 use tollgate_edge::{Cost, Decision, Edge, Reason, Request, ReserveOptions};
@@ -233,7 +233,7 @@ impl World {
         edge: usize,
         check: &Check,
         Decided(decision, holds): Decided,
-        (before, grants): (&[(AccountId, Units)], &[AskNo]),
+        (before, grants): (&[(AccountId, Units)], &[(Boot, AskNo)]),
         read_at: u64,
     ) {
         let reason = decision.reason();

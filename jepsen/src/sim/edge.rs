@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Wake;
 use std::time::Duration;
-use tollgate_core::base::ids::{AskNo, NodeId};
+use tollgate_core::base::ids::{AskNo, Boot, NodeId};
 use tollgate_core::base::time::Mono;
 use tollgate_edge::simulation::{Action, LinkEvent, LinkOutput, SimulatedEdge};
 use tollgate_edge::{EdgeConfig, Left, NodeConfig, TlsConfig};
@@ -62,8 +62,8 @@ struct Task {
     /// When it must be polled even if nothing wakes it.
     deadline: Mono,
     check: Option<Check>,
-    /// The grants that issuers of rates have made to it.
-    grants: Vec<AskNo>,
+    /// The grants that issuers of rates have made to it, each with the boot that had asked.
+    grants: Vec<(Boot, AskNo)>,
 }
 
 impl Task {
@@ -446,12 +446,13 @@ impl World {
                 );
             }
             Action::Granted(ask) => {
+                let boot = edge.seen.session.unwrap_or_default().1;
                 if let Some(task) = edge.tasks.iter_mut().max_by_key(|task| task.woken_as()) {
-                    task.grants.push(ask);
+                    task.grants.push((boot, ask));
                 }
             }
             Action::Unused(ask) => {
-                (edge.tasks.iter_mut()).for_each(|task| task.grants.retain(|it| *it != ask));
+                (edge.tasks.iter_mut()).for_each(|task| task.grants.retain(|it| it.1 != ask));
             }
             Action::Published => self.see_status(number),
             Action::Stopped(left) => {

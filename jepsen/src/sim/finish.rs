@@ -27,6 +27,8 @@ const SERVE_MS: u64 = 12_000;
 const REFUND_MS: u64 = 60_000;
 /// Pause before a client asks again.
 const ASK_AGAIN_MS: u64 = 300;
+/// In a run without faults, an issuer has the reply to a position within this time.
+const POSITION_MS: u64 = 500;
 /// By how much a limit is raised once nothing is left.
 const RAISE: u64 = 5;
 /// What is asked of a quota without a cap in place of everything that is left.
@@ -110,6 +112,10 @@ impl World {
             },
             Finish::Look => self.look(),
             Finish::Use => self.look_at_shares(),
+            // Until an issuer has the reply to its position, the units are out but in no pool.
+            Finish::Exact if self.now < self.position_at + POSITION_MS => {
+                self.at(POSITION_MS, Event::Finish(Finish::Exact));
+            }
             Finish::Exact => self.end_exactly(),
             Finish::Forgotten => self.end_with_nothing_old(),
         }

@@ -533,6 +533,7 @@ impl World {
             };
             match output {
                 IssuerOutput::Propose(position) => {
+                    self.position_at = self.now;
                     self.propose(number, Asker::Node, Command::Position(position));
                 }
                 IssuerOutput::Answer(answer) => {

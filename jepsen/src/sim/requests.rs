@@ -9,7 +9,7 @@ use super::shares::Permit;
 use super::situations::Situation;
 use super::world::{Event, World};
 use std::task::Waker;
-use tollgate_core::base::ids::AskNo;
+use tollgate_core::base::ids::{AskNo, Boot};
 use tollgate_core::base::time::Mono;
 use tollgate_edge::{InFlight, ReservationId};
 
@@ -53,7 +53,7 @@ impl World {
         check: &Check,
         holds: Holds,
         accounts: Vec<usize>,
-        grants: &[AskNo],
+        grants: &[(Boot, AskNo)],
     ) {
         let (passed_at, permit) = self.use_of_shares(number, check, grants);
         let (rng, edge) = (&mut self.random.reservations, &mut self.edges[number]);

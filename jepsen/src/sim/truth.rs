@@ -260,10 +260,12 @@ impl Truth {
         self.observed[number].held_by_edges
     }
 
-    /// A client's request has come to these costs, which must be billed.
+    /// A client's request has come to these costs, which must be billed. The edge's clock may be 1% slow
+    /// since it last heard the time.
     pub(super) fn meter(&mut self, edge: usize, customer: usize, costs: Costs, now: u64) {
         self.naive.meters.admit(edge, customer, costs);
-        let least = self.time(now).least.saturating_sub(self.late_ms());
+        let behind_ms = self.late_ms() + self.slept_ms / 100;
+        let least = self.time(now).least.saturating_sub(behind_ms);
         for (meter, units) in costs.into_iter().enumerate().filter(|(_, it)| *it > 0) {
             (self.naive.bookings).admit(edge, (customer, meter), units, least);
         }

@@ -236,6 +236,8 @@ pub(super) struct World {
     pub(super) revoked_at: Option<u64>,
     /// The next surrender is not answered, see [`super::scenario::Fault::LoseSurrender`].
     pub(super) loses_surrender: bool,
+    /// When an issuer last proposed a position.
+    pub(super) position_at: u64,
     pub(super) end_at: u64,
     pub(super) probe: Option<Probe>,
     pub(super) usable: Option<Usable>,
@@ -312,6 +314,7 @@ impl World {
             set_up_at: None,
             revoked_at: None,
             loses_surrender: false,
+            position_at: 0,
             end_at: scenario.run_ms,
             probe: None,
             usable: None,

@@ -12,28 +12,15 @@ fn the_same_seed_gives_the_same_trace() {
     }
 }
 
-/// Seeds that once broke a promise. What they found earlier, before the model changed, is in the core's
+/// Seeds that once found a fault in the real edge. What earlier models found is in the core's
 /// `found_by_simulation`.
-const FOUND: [u64; 12] = [
-    // An account prepared for its next window, which began sooner than thought, kept units from recalls.
-    141_203_167_818_134,
-    // What an edge was granted just before it slept for hours was nobody's.
-    18_473_663_812_823,
-    // Idle edges heard of a new issuer before they reached it, and kept their permits.
-    500_006_653,
-    // Checks were refused while units were left.
-    21_086,
-    40_098_676_953_413,
-    // The model lost a push of routes in a short cut.
-    8_000_100,
-    // An edge counted a lost surrender as held for ever, so its units were never refunded.
-    2297,
-    7135,
-    8592,
-    8737,
-    // It repeated the surrender to an issuer that had forgotten the opening.
-    4192,
-    6432,
+const FOUND: [u64; 10] = [
+    // A check that was short of two quotas tried again without end if only the later one was refused.
+    3, 8, 19, 31,
+    // A check tried again past its deadline while the published status said that the edge was ready.
+    11, 178,
+    // A closing edge sent a late request for a lease, and took the answer for a second process.
+    172, 180, 321, 1178,
 ];
 
 #[test]

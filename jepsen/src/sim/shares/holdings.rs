@@ -7,7 +7,7 @@ use super::super::situations::Situation;
 use super::super::world::World;
 use super::observer::Valid;
 use std::collections::BTreeMap;
-use tollgate_core::base::ids::{AskNo, Units};
+use tollgate_core::base::ids::{AskNo, Boot, Units};
 
 /// An edge may use its shares for this long after it has sent a keepalive that was answered.
 const TRUSTS_MS: u64 = 5000;
@@ -43,18 +43,17 @@ impl World {
         &mut self,
         number: usize,
         check: &Check,
-        grants: &[AskNo],
+        grants: &[(Boot, AskNo)],
     ) -> (u64, Option<Permit>) {
         let (customer, now) = (check.customer, self.now);
         let limits = self.scenario.shares.limits.get(customer).copied();
         let (limits, edge) = (limits.unwrap_or_default(), &self.edges[number]);
         let has_rate = check.wants.rate > 0 && limits.rate > 0;
         let has_permit = check.wants.permit && limits.permits > 0;
-        let boot = edge.seen.session.unwrap_or_default().1;
         let is_in_contact = edge.is_in_contact(now);
         let mut passed_at = None;
         for ask in grants.iter().filter(|_| has_rate) {
-            passed_at = passed_at.max(self.watch.follow(now, customer, (boot, *ask)));
+            passed_at = passed_at.max(self.watch.follow(now, customer, *ask));
             self.reach(Situation::IssuerAsked);
         }
         let uses_share = has_permit || (has_rate && passed_at.is_none());

@@ -473,7 +473,7 @@ impl<C: LesseeCell> Lessee<C> {
         match line.state {
             LeaseState::Granted => row.set_refusal(None, revision),
             LeaseState::Pending | LeaseState::Recalling => {
-                row.note_pending_need(now, line.need_total)
+                row.note_pending_need(now, line.need_total);
             }
             LeaseState::NoneNow => {
                 if let Some(need) = row.refused_need(line) {

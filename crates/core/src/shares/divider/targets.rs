@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn no_clump_takes_more_than_two_thirds_of_a_want() {
+    fn no_batch_takes_more_than_two_thirds_of_a_want() {
         let whole = Share {
             refill: Rate::per_hour(1_000_000).unwrap(),
             cap: 60,

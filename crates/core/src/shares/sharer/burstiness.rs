@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_clumps_also_where_no_reading_is_empty() {
+    fn batches_are_found_also_where_no_reading_is_empty() {
         assert!((29..=30).contains(&size(&[30, 0, 0, 0], DIVIDE_MS, 0)));
         assert!((29..=30).contains(&size(&[60, 0, 0, 0], 2 * DIVIDE_MS, 0)));
         assert!((10..40).contains(&size(&[20, 60, 20, 20], DIVIDE_MS, 20)));
