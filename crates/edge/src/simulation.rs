@@ -9,7 +9,7 @@ use crate::api::config::EdgeConfig;
 use crate::api::status::Left;
 use crate::base::clock::simulated::{self, SimulatedTime};
 use crate::cache::PrincipalCache;
-use crate::driver::journal::{Disk, Journal, JournalError, Step};
+use crate::driver::journal::{Journal, JournalDisk, JournalError, WriteStep};
 use crate::driver::{Driver, DriverReply, DriverRequest, Output};
 use crate::principal::credential::HashKeys;
 use crate::shell::{Inbox, Mailbox, time};
@@ -27,7 +27,7 @@ use tollgate_core::quota::lessee::LesseeCell as _;
 /// A journal's bytes in memory.
 struct MemoryDisk(Vec<u8>);
 
-impl Disk for MemoryDisk {
+impl JournalDisk for MemoryDisk {
     fn path(&self) -> &Path {
         Path::new("simulated")
     }
@@ -58,7 +58,7 @@ impl Disk for MemoryDisk {
 
 /// What a simulated edge does.
 #[derive(Debug)]
-pub enum Action {
+pub enum EdgeAction {
     /// It wants something done with a connection.
     Link(LinkOutput),
     /// It has begun to write to its journal. Call [`SimulatedEdge::finish_write`] later.
@@ -78,7 +78,7 @@ pub enum Action {
 
 /// The cell of a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QuotaReading {
+pub struct HeldUnits {
     /// The units that a check could take.
     pub free: Units,
     /// Those, and the units that reservations hold.
@@ -104,7 +104,7 @@ pub struct SimulatedEdge {
     time: SimulatedTime,
     journal: Option<Journal<MemoryDisk>>,
     /// The write that is under way.
-    writing: Vec<Step>,
+    writing: Vec<WriteStep>,
 }
 
 impl SimulatedEdge {
@@ -190,12 +190,12 @@ impl SimulatedEdge {
     }
 
     /// Passes the requests of checks to the driver, and returns the next thing that the edge does.
-    pub fn poll_action(&mut self) -> Option<Action> {
+    pub fn poll_action(&mut self) -> Option<EdgeAction> {
         let now = self.now();
         simulated::at(self.time, || {
             while let Ok(request) = self.inbox.requests.try_recv() {
                 let unused = match request {
-                    DriverRequest::Unused { ask, .. } => Some(Action::Unused(ask)),
+                    DriverRequest::Unused { ask, .. } => Some(EdgeAction::Unused(ask)),
                     _ => None,
                 };
                 self.driver.handle_request(now, request);
@@ -205,23 +205,23 @@ impl SimulatedEdge {
             }
             loop {
                 return Some(match self.driver.poll_output(now)? {
-                    Output::Link(output) => Action::Link(output),
+                    Output::Link(output) => EdgeAction::Link(output),
                     Output::Reply(wake, reply) => match (wake.send(reply), reply) {
-                        (Ok(()), DriverReply::Granted(ask)) => Action::Granted(ask),
+                        (Ok(()), DriverReply::Granted(ask)) => EdgeAction::Granted(ask),
                         _ => continue,
                     },
                     Output::Write(steps) => {
                         let has_report = steps.iter().any(|step| step.report().is_some());
                         self.writing = steps;
-                        Action::Write { has_report }
+                        EdgeAction::Write { has_report }
                     }
                     Output::Status(status) => {
                         self.inbox.status.send_replace(*status);
-                        Action::Published
+                        EdgeAction::Published
                     }
                     Output::Stopped(done, left) => {
                         let _ = done.send(left.clone());
-                        Action::Stopped(left)
+                        EdgeAction::Stopped(left)
                     }
                 });
             }
@@ -257,10 +257,10 @@ impl SimulatedEdge {
     }
 
     /// The cells of all quotas.
-    pub fn quotas(&self) -> impl Iterator<Item = (&AccountId, QuotaReading)> {
+    pub fn quotas(&self) -> impl Iterator<Item = (&AccountId, HeldUnits)> {
         self.driver.cells().0.cells().map(|(account, cell)| {
             let (free, held, used) = (cell.free(), cell.held(), cell.used());
-            (account, QuotaReading { free, held, used })
+            (account, HeldUnits { free, held, used })
         })
     }
 

@@ -34,7 +34,7 @@ pub fn judge(run: &Run<'_>) -> Report {
         limits::quotas_hold(run),
         limits::rates_hold(run),
         with_books("The ledger issues no more than a limit", &|books, it| {
-            billing::ledger_is_within_limits(run, books, it)
+            billing::ledger_is_within_limits(run, books, it);
         }),
         with_books(
             "Nobody is billed for more than was admitted",
@@ -62,7 +62,7 @@ pub fn judge(run: &Run<'_>) -> Report {
         ),
         changes::revoked_keys_stop(run),
         with_books("The audit log verifies on every node", &|books, it| {
-            command_passed(&books.audit, it)
+            command_passed(&books.audit, it);
         }),
         replicas_agree(evidence),
         time_follows_the_majority(evidence),

@@ -22,7 +22,7 @@ use std::task::Wake;
 use std::time::Duration;
 use tollgate_core::base::ids::{AskNo, Boot, NodeId};
 use tollgate_core::base::time::Mono;
-use tollgate_edge::simulation::{Action, LinkEvent, LinkOutput, SimulatedEdge};
+use tollgate_edge::simulation::{EdgeAction, LinkEvent, LinkOutput, SimulatedEdge};
 use tollgate_edge::{EdgeConfig, Left, NodeConfig, TlsConfig};
 
 /// How often an edge sends keepalives.
@@ -414,23 +414,25 @@ impl World {
         true
     }
 
-    fn carry_out(&mut self, number: usize, action: Action) {
+    fn carry_out(&mut self, number: usize, action: EdgeAction) {
         let (edge, me) = (&mut self.edges[number], Actor::Edge(number));
         match action {
-            Action::Link(LinkOutput::Send(node, message)) => {
+            EdgeAction::Link(LinkOutput::Send(node, message)) => {
                 let node = node_number(node);
                 if let Some(id) = edge.links[node].connection {
                     self.see_sent(number, node, &message);
                     self.send(me, Actor::Node(node), Wire::ToNode(id, message));
                 }
             }
-            Action::Link(LinkOutput::Accept(node)) => edge.links[node_number(node)].is_up = true,
-            Action::Link(LinkOutput::Disconnect(node, reason)) => {
+            EdgeAction::Link(LinkOutput::Accept(node)) => {
+                edge.links[node_number(node)].is_up = true;
+            }
+            EdgeAction::Link(LinkOutput::Disconnect(node, reason)) => {
                 (self.truth).fail("session", None, format!("{me} drops node {node}: {reason}"));
             }
             // The members never change.
-            Action::Link(LinkOutput::Dial(_)) => {}
-            Action::Write { has_report } => {
+            EdgeAction::Link(LinkOutput::Dial(_)) => {}
+            EdgeAction::Write { has_report } => {
                 let (start, delay) = (edge.start, self.random.disk.between(SYNC_MS.0, SYNC_MS.1));
                 if has_report && std::mem::take(&mut edge.crashes_at_next_write) && self.busy {
                     let before_sync = self.random.disk.below(delay);
@@ -445,17 +447,17 @@ impl World {
                     },
                 );
             }
-            Action::Granted(ask) => {
+            EdgeAction::Granted(ask) => {
                 let boot = edge.seen.session.unwrap_or_default().1;
                 if let Some(task) = edge.tasks.iter_mut().max_by_key(|task| task.woken_as()) {
                     task.grants.push((boot, ask));
                 }
             }
-            Action::Unused(ask) => {
+            EdgeAction::Unused(ask) => {
                 (edge.tasks.iter_mut()).for_each(|task| task.grants.retain(|it| it.1 != ask));
             }
-            Action::Published => self.see_status(number),
-            Action::Stopped(left) => {
+            EdgeAction::Published => self.see_status(number),
+            EdgeAction::Stopped(left) => {
                 self.story
                     .tell(self.now, || format!("* {me} stops: {left:?}"));
                 self.inspect(number);

@@ -10,14 +10,14 @@ use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::command::ReportReply;
 use tollgate_core::protocol::message::{EdgeMessage, NodeMessage, SharesOutcome};
-use tollgate_edge::simulation::QuotaReading;
+use tollgate_edge::simulation::HeldUnits;
 use tollgate_edge::{Decision, SessionState};
 
 /// What the observer has seen of one process of an edge.
 #[derive(Default)]
 pub(super) struct Seen {
     /// The cell of each open account, with the observer's number for the account.
-    cells: Vec<(AccountId, usize, QuotaReading)>,
+    cells: Vec<(AccountId, usize, HeldUnits)>,
     pub(super) shares: Holdings,
     /// The session and the boot that it has had last.
     pub(super) session: Option<(SessionId, Boot)>,
@@ -40,7 +40,7 @@ pub(super) struct Seen {
 
 impl Seen {
     /// The cell of the account with this number of the observer.
-    pub(super) fn cell(&self, number: usize) -> Option<QuotaReading> {
+    pub(super) fn cell(&self, number: usize) -> Option<HeldUnits> {
         let found = self.cells.iter().find(|(_, of, _)| *of == number);
         found.map(|(.., cell)| *cell)
     }

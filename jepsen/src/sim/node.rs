@@ -537,11 +537,11 @@ impl World {
                     self.propose(number, Asker::Node, Command::Position(position));
                 }
                 IssuerOutput::Answer(answer) => {
-                    self.send_to_boot(number, answer.boot, NodeMessage::Lease(answer))
+                    self.send_to_boot(number, answer.boot, NodeMessage::Lease(answer));
                 }
                 IssuerOutput::Tick => self.propose(number, Asker::Node, Command::Tick),
                 IssuerOutput::Recall { to, recall } => {
-                    self.send_to_boot(number, to, NodeMessage::Recall(recall))
+                    self.send_to_boot(number, to, NodeMessage::Recall(recall));
                 }
             }
         }

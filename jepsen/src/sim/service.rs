@@ -278,7 +278,7 @@ impl World {
     ) {
         let mut answer = None;
         self.divide(number, |divider, now, view| {
-            answer = ask(divider, now, view)
+            answer = ask(divider, now, view);
         });
         if let Some(answer) = answer {
             self.send_to_edge(id, answer);

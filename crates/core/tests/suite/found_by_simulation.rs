@@ -958,7 +958,7 @@ fn a_surrender_that_was_lost_before_its_opening_was_replaced_is_not_held_for_eve
             match output {
                 lessee::LesseeOutput::Held { held, .. } => units = Some(held.held),
                 lessee::LesseeOutput::Lease { lease, .. } => {
-                    line = Some(lease.slots[0].lines[0].clone())
+                    line = Some(lease.slots[0].lines[0].clone());
                 }
                 other => panic!("{other:?}"),
             }

@@ -12,10 +12,10 @@ use tollgate_core::model::identity::{IdentityDigest, Lookup};
 /// The edge trusts an identity completely, so create one only after you have verified the caller.
 /// Clones are cheap.
 #[derive(Clone, Debug)]
-pub struct Identity(Arc<Parts>);
+pub struct Identity(Arc<IdentityParts>);
 
 #[derive(Clone, Debug)]
-struct Parts {
+struct IdentityParts {
     lookup: Result<Lookup, Rejection>,
     user: Option<Box<str>>,
     scopes: Option<BTreeSet<Box<str>>>,
@@ -118,7 +118,7 @@ impl Identity {
     }
 
     fn of(lookup: Result<Lookup, Rejection>) -> Self {
-        Self(Arc::new(Parts {
+        Self(Arc::new(IdentityParts {
             lookup,
             user: None,
             scopes: None,

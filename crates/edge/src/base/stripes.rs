@@ -31,13 +31,13 @@ thread_local! {
     static STRIPE: Cell<usize> = const { Cell::new(NOT_ASKED) };
     /// This is separate from `STRIPE`, so that reading `STRIPE` needs no test for a running
     /// destructor.
-    static CLAIM: OnceCell<Claim> = const { OnceCell::new() };
+    static CLAIM: OnceCell<StripeClaim> = const { OnceCell::new() };
 }
 
 /// A thread's ownership of a stripe, which lasts until the thread ends.
-struct Claim(usize);
+struct StripeClaim(usize);
 
-impl Drop for Claim {
+impl Drop for StripeClaim {
     fn drop(&mut self) {
         // Checks in later destructors of this thread count on the shared stripe.
         STRIPE.set(SHARED);
@@ -75,10 +75,10 @@ fn ask() -> usize {
         .then(|| TAKEN.iter().position(free))
         .flatten();
     let kept = found.is_some_and(|stripe| {
-        let keep = CLAIM.try_with(|claim| claim.set(Claim(stripe)).is_ok());
+        let keep = CLAIM.try_with(|claim| claim.set(StripeClaim(stripe)).is_ok());
         // A thread that is ending cannot store the claim, so the stripe is released.
         keep.unwrap_or_else(|_| {
-            drop(Claim(stripe));
+            drop(StripeClaim(stripe));
             false
         })
     });

@@ -8,7 +8,7 @@ use super::reservations::ReservationId;
 use super::seats::SeatView;
 use super::{MissKind, Operation, PrincipalCache};
 use crate::api::{Identity, Reason, Request};
-use crate::principal::{Caller, Charge, Principal, credential};
+use crate::principal::{CachedPrincipal, Caller, Charge, credential};
 use arc_swap::Guard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,14 +29,14 @@ pub(super) struct Pins {
 /// The part of [`Pins`] that keeps the principals alive.
 #[derive(Default)]
 pub(super) struct CallerPins {
-    pub(super) credential: Option<Pinned<Arc<Principal>>>,
-    subject: Option<Pinned<Arc<Principal>>>,
+    pub(super) credential: Option<Pinned<Arc<CachedPrincipal>>>,
+    subject: Option<Pinned<Arc<CachedPrincipal>>>,
 }
 
 /// What an attempt found out about a request, as far as it got.
 #[derive(Default)]
 pub(crate) struct Found<'p> {
-    pub(crate) principal: Option<&'p Arc<Principal>>,
+    pub(crate) principal: Option<&'p Arc<CachedPrincipal>>,
     pub(crate) identity: Option<&'p Identity>,
     pub(crate) route: Option<&'p Arc<Route>>,
     pub(crate) charge: Charge,
@@ -100,7 +100,7 @@ impl PrincipalCache {
         (now, trusts_callers): (Mono, bool),
         request: &Request<'p>,
         operation: Operation,
-    ) -> Result<&'p Arc<Principal>, Stop> {
+    ) -> Result<&'p Arc<CachedPrincipal>, Stop> {
         found.identity = request.identity();
         if !self.open.load(Ordering::SeqCst) {
             return Err(Stop::Miss(MissKind::NotReady));
@@ -162,7 +162,7 @@ impl PrincipalCache {
         pins: &'p mut CallerPins,
         now: Mono,
         request: &Request<'_>,
-    ) -> Result<&'p Arc<Principal>, MissKind> {
+    ) -> Result<&'p Arc<CachedPrincipal>, MissKind> {
         let mut hash = self.hash_of_caller(request);
         let pinned = pins.credential.insert(self.principals.pin(hash));
         let mut principal = pinned.get().ok_or(MissKind::Unknown(hash))?;
@@ -184,7 +184,11 @@ impl PrincipalCache {
     }
 
     /// The principal of a request, however stale the cache is. It is `None` once the edge has stopped.
-    pub(crate) fn principal_of(&self, now: Mono, request: &Request<'_>) -> Option<Arc<Principal>> {
+    pub(crate) fn principal_of(
+        &self,
+        now: Mono,
+        request: &Request<'_>,
+    ) -> Option<Arc<CachedPrincipal>> {
         let mut pins = CallerPins::default();
         let principal = self.lookup(&mut pins, now, request).ok()?;
         self.open.load(Ordering::SeqCst).then(|| principal.clone())
@@ -241,7 +245,7 @@ impl Found<'_> {
     /// is not seen is not charged for these, but must not pass once they are used up.
     pub(super) fn measured_quotas(
         &self,
-        principal: &Principal,
+        principal: &CachedPrincipal,
         needs: &Needs<'_>,
     ) -> Option<Charge> {
         let (route, plan) = (self.route?, principal.limits.plan());
@@ -254,7 +258,7 @@ impl Found<'_> {
 
     /// What the request costs if it is never settled. This differs from a reservation's charge by
     /// the one unit that is held on each meter that is only measured.
-    pub(super) fn full_charge(&self, principal: &Principal, needs: &Needs<'_>) -> Charge {
+    pub(super) fn full_charge(&self, principal: &CachedPrincipal, needs: &Needs<'_>) -> Charge {
         let tariff = &principal.limits.plan().tariff;
         let full = tariff.price(self.route.map(Arc::as_ref), needs, Stage::Check);
         full.unwrap_or(self.charge)

@@ -1,11 +1,14 @@
 //! Charges an authorized request to its caller's limits, and applies overage and shadow mode.
 
-use super::reservations::{Holder, ReservationId};
-use super::{Acquired, Answer, Attempt, Found, Operation, PrincipalCache, UNAVAILABLE_RETRY_MS};
+use super::reservations::{ReservationId, ReservationOwner};
+use super::{
+    Acquired, Attempt, AttemptResult, Found, Operation, PrincipalCache, UNAVAILABLE_RETRY_MS,
+};
 use crate::api::{Reason, Request};
 use crate::base::clock;
 use crate::principal::{
-    Charge, CompiledPlan, LimitMask, Permits, Policy, Priced, Principal, Reserved, Shortfall,
+    CachedPrincipal, Charge, ChargePolicy, CompiledPlan, LimitMask, Permits, Priced, Reserved,
+    Shortfall,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -48,18 +51,18 @@ impl PrincipalCache {
     pub(super) fn charge(
         &self,
         (now, stale_ms): (Mono, Option<u64>),
-        principal: &Arc<Principal>,
+        principal: &Arc<CachedPrincipal>,
         found: &mut Found<'_>,
         request: &Request<'_>,
         attempt: Attempt,
-    ) -> (Answer, Acquired) {
+    ) -> (AttemptResult, Acquired) {
         let (limits, plan) = (&principal.limits, principal.limits.plan());
         if found.route.is_some()
             && attempt.operation.stage(found.route) == Stage::Check
             && let Some(probe) = found.measured_quotas(principal, &request.needs())
         {
             let local_only = attempt.operation != Operation::Peek;
-            if let Err(shortfall) = limits.charge(&probe, Policy::Peek { now, local_only })
+            if let Err(shortfall) = limits.charge(&probe, ChargePolicy::Peek { now, local_only })
                 && let Err(answer) =
                     self.refuse((now, stale_ms), principal, &probe, attempt, shortfall)
             {
@@ -80,13 +83,13 @@ impl PrincipalCache {
                     let answer = self.final_answer(stale_ms, Reason::Unavailable, retry);
                     return (answer, Acquired::Nothing);
                 }
-                Policy::Reserve
+                ChargePolicy::Reserve
             }
-            Operation::Peek => Policy::Peek {
+            Operation::Peek => ChargePolicy::Peek {
                 now,
                 local_only: false,
             },
-            _ => Policy::Take,
+            _ => ChargePolicy::Take,
         };
         let skipped = match attempt.operation {
             Operation::Check => plan.permits,
@@ -98,7 +101,7 @@ impl PrincipalCache {
             waived: attempt.waived.intersection(plan.shadow),
             refusing: LimitMask::NONE,
         };
-        let reserved_at = (policy == Policy::Reserve).then(clock::now);
+        let reserved_at = (policy == ChargePolicy::Reserve).then(clock::now);
         let mut taken = charge.without(skipped.union(granted).union(bypassed.waived));
         while let Err(shortfall) = limits.charge(&taken, policy) {
             match self.refuse((now, stale_ms), principal, &taken, attempt, shortfall) {
@@ -156,11 +159,11 @@ impl PrincipalCache {
     fn refuse(
         &self,
         (now, stale_ms): (Mono, Option<u64>),
-        principal: &Principal,
+        principal: &CachedPrincipal,
         charge: &Charge,
         attempt: Attempt,
         shortfall: Shortfall,
-    ) -> Result<usize, Answer> {
+    ) -> Result<usize, AttemptResult> {
         principal.note_use();
         let answer = self.explain(now, stale_ms, principal, charge, attempt, shortfall);
         let shadow = principal.limits.plan().shadow.intersection(charge.limits);
@@ -174,10 +177,10 @@ impl PrincipalCache {
     #[cold]
     fn note_shadow(
         &self,
-        answer: &mut Answer,
-        principal: &Principal,
+        answer: &mut AttemptResult,
+        principal: &CachedPrincipal,
         charge: &Charge,
-        policy: Policy,
+        policy: ChargePolicy,
         Bypassed { waived, refusing }: Bypassed,
     ) {
         let plan = principal.limits.plan();
@@ -186,13 +189,13 @@ impl PrincipalCache {
             answer.outcome.reason = Reason::Shadow;
             *answer = answer.by(limit);
         }
-        if !matches!(policy, Policy::Peek { .. }) {
+        if !matches!(policy, ChargePolicy::Peek { .. }) {
             refusing
                 .indexes()
                 .for_each(|at| self.shadow_counts.add(plan, at));
         }
         // A reservation counts these units when it is settled.
-        if policy == Policy::Take {
+        if policy == ChargePolicy::Take {
             let quotas = principal.limits.charged_quotas(charge);
             let unleased = quotas.filter(|(at, ..)| waived.has(*at));
             let unleased = unleased.map(|(at, _, cost)| (at, cost)).collect();
@@ -203,7 +206,7 @@ impl PrincipalCache {
 
     pub(super) fn priced(
         &self,
-        principal: &Arc<Principal>,
+        principal: &Arc<CachedPrincipal>,
         found: &Found<'_>,
         request: &Request<'_>,
     ) -> Priced {
@@ -217,8 +220,8 @@ impl PrincipalCache {
 
     pub(crate) fn reserve(&self, now: Mono, operation: Operation, held: Reserved) -> ReservationId {
         let holder = match operation {
-            Operation::Reserve(options) => Holder::Application(options),
-            _ => Holder::InFlight,
+            Operation::Reserve(options) => ReservationOwner::Application(options),
+            _ => ReservationOwner::InFlight,
         };
         let window_ms = held
             .priced

@@ -22,7 +22,7 @@ pub(crate) use authorize::Found;
 use crate::api::{Identity, Outcome, Reason, Request};
 use crate::base::{clock, planted};
 use crate::principal::credential::{self, Hash, HashKeys};
-use crate::principal::{LimitMask, Permits, Principal};
+use crate::principal::{CachedPrincipal, LimitMask, Permits};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use authorize::{Pins, Stop};
 use charge::ShadowCounts;
@@ -125,13 +125,13 @@ pub(crate) enum MissKind {
 
 /// The result of one attempt.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct AttemptResult {
     /// The decision. After a miss, this is the decision for a request that does not wait.
     pub(crate) outcome: Outcome,
     pub(crate) miss: Option<MissKind>,
 }
 
-impl Answer {
+impl AttemptResult {
     /// Names the limit that refused, by its index in the plan.
     fn by(mut self, limit: usize) -> Self {
         self.outcome.refused_by = u8::try_from(limit).ok();
@@ -143,7 +143,7 @@ impl Answer {
 pub(crate) struct PrincipalCache {
     hash_keys: HashKeys,
     /// Only credentials that a node has confirmed get in here.
-    principals: PrincipalMap<Arc<Principal>>,
+    principals: PrincipalMap<Arc<CachedPrincipal>>,
     /// An attacker can add entries here, so this map hashes its keys again.
     denials: papaya::HashMap<Hash, Denial>,
     /// The catalog's routes, if it has any.
@@ -218,7 +218,7 @@ impl PrincipalCache {
         now: Mono,
         request: &Request<'_>,
         attempt: Attempt,
-        with: impl FnOnce(Answer, &Found<'_>, Acquired) -> R,
+        with: impl FnOnce(AttemptResult, &Found<'_>, Acquired) -> R,
     ) -> R {
         let entered = self.counts.enter();
         let stale_ms = self.stale_ms(now);
@@ -239,7 +239,7 @@ impl PrincipalCache {
     }
 
     /// Answers for a request that is not charged.
-    fn stopped(&self, stale_ms: Option<u64>, request: &Request<'_>, stop: Stop) -> Answer {
+    fn stopped(&self, stale_ms: Option<u64>, request: &Request<'_>, stop: Stop) -> AttemptResult {
         match stop {
             Stop::Decided(reason) => self.final_answer(stale_ms, reason, None),
             Stop::Miss(MissKind::Unknown(hash)) => self.unknown_credential(stale_ms, request, hash),
@@ -254,7 +254,7 @@ impl PrincipalCache {
         stale_ms: Option<u64>,
         request: &Request<'_>,
         hash: Hash,
-    ) -> Answer {
+    ) -> AttemptResult {
         if !credential::may_be_known(request, &self.accepted.load()) {
             let reason = match request.identity().and_then(Identity::rejection) {
                 Some(reason) => reason,
@@ -282,7 +282,12 @@ impl PrincipalCache {
     }
 
     #[inline]
-    fn final_answer(&self, stale_ms: Option<u64>, reason: Reason, retry: Option<u64>) -> Answer {
+    fn final_answer(
+        &self,
+        stale_ms: Option<u64>,
+        reason: Reason,
+        retry: Option<u64>,
+    ) -> AttemptResult {
         let revision = self.revision();
         let outcome = Outcome {
             reason,
@@ -291,17 +296,17 @@ impl PrincipalCache {
             stale_ms,
             refused_by: None,
         };
-        Answer {
+        AttemptResult {
             outcome,
             miss: None,
         }
     }
 
     #[cold]
-    fn miss(&self, stale_ms: Option<u64>, miss: MissKind) -> Answer {
+    fn miss(&self, stale_ms: Option<u64>, miss: MissKind) -> AttemptResult {
         let retry = Some(UNAVAILABLE_RETRY_MS);
         let answer = self.final_answer(stale_ms, Reason::Unavailable, retry);
-        Answer {
+        AttemptResult {
             miss: Some(miss),
             ..answer
         }
@@ -367,7 +372,7 @@ mod tests {
 
     impl PrincipalCache {
         /// The first attempt at a check.
-        pub(crate) fn check(&self, now: Mono, request: &CheckRequest<'_>) -> Answer {
+        pub(crate) fn check(&self, now: Mono, request: &CheckRequest<'_>) -> AttemptResult {
             self.decide(
                 now,
                 &(*request).into(),
@@ -544,7 +549,7 @@ mod tests {
         let (cache, info) = daily();
         let credential = format!("tg_live_{}", "a".repeat(50));
         let [(today, parts), (tomorrow, _)] = [0, 1].map(|number| principal(&info.at(day(number))));
-        let both = Principal::new(today.caller.clone(), &parts, Some(tomorrow));
+        let both = CachedPrincipal::new(today.caller.clone(), &parts, Some(tomorrow));
         cache.admit(cache.hash(&credential), both);
         let cold = |time: LedgerTime| {
             cache.set_ledger_time(Mono(20), time);

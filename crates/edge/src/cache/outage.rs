@@ -6,7 +6,7 @@ use super::{Found, MissKind, Operation, PrincipalCache};
 use crate::api::{Reason, Request};
 use crate::base::clock;
 use crate::principal::credential::Hash;
-use crate::principal::{Caller, Charge, LimitMask, Policy, Principal, Reserved};
+use crate::principal::{CachedPrincipal, Caller, Charge, ChargePolicy, LimitMask, Reserved};
 use std::sync::atomic::Ordering;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::base::time::Mono;
@@ -45,7 +45,7 @@ impl PrincipalCache {
         let skipped = plan.permits.union(limits.idle_throttles(&found.charge));
         found.charge = found.charge.without(skipped);
         let is_authorized = authorized.is_ok();
-        let local_only = Policy::Peek {
+        let local_only = ChargePolicy::Peek {
             now,
             local_only: true,
         };
@@ -72,7 +72,7 @@ impl PrincipalCache {
                     .has_room(&principal.caller.customer)
                     .then_some(())?;
                 let paid = (taken, clock::now());
-                limits.charge(&taken, Policy::Reserve).ok()?;
+                limits.charge(&taken, ChargePolicy::Reserve).ok()?;
                 principal.note_use();
                 let held = Reserved::new(self.priced(principal, &found, request), &taken, paid);
                 found.offline_reservation = Some(self.reserve(now, operation, held));
@@ -91,8 +91,11 @@ impl PrincipalCache {
 
     /// Charges and meters usage. The `waived` limits need no units. Returns `false`, and changes
     /// nothing, if another limit has too few.
-    fn force(&self, principal: &Principal, charge: &Charge, waived: LimitMask) -> bool {
-        let Ok(unleased) = principal.limits.charge(charge, Policy::Force { waived }) else {
+    fn force(&self, principal: &CachedPrincipal, charge: &Charge, waived: LimitMask) -> bool {
+        let Ok(unleased) = principal
+            .limits
+            .charge(charge, ChargePolicy::Force { waived })
+        else {
             return false;
         };
         principal.note_use();
@@ -102,7 +105,7 @@ impl PrincipalCache {
     }
 
     /// Counts usage of a request that holds nothing any more. Returns `false` if the edge has stopped.
-    pub(crate) fn add_usage(&self, principal: &Principal, charge: &Charge) -> bool {
+    pub(crate) fn add_usage(&self, principal: &CachedPrincipal, charge: &Charge) -> bool {
         let _entered = self.counts.enter();
         let idle = principal.limits.idle_throttles(charge);
         self.owe_rates(principal, &charge.without(idle));
@@ -112,7 +115,7 @@ impl PrincipalCache {
     /// Counts usage that has happened against its rates, unless their issuer is unreachable. A debt
     /// could not be repaid then, and would block the caller after the outage.
     #[cold]
-    pub(super) fn owe_rates(&self, principal: &Principal, used: &Charge) {
+    pub(super) fn owe_rates(&self, principal: &CachedPrincipal, used: &Charge) {
         if !self.is_silent(principal.caller.slot()) {
             principal.limits.owe_rates(used, &Charge::default());
         }

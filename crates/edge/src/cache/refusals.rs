@@ -1,11 +1,11 @@
 //! Explains a failed charge: which limit refuses and for how long, or which issuer to ask.
 
-use super::{Answer, Attempt, MissKind, Operation, PrincipalCache, UNAVAILABLE_RETRY_MS};
+use super::{Attempt, AttemptResult, MissKind, Operation, PrincipalCache, UNAVAILABLE_RETRY_MS};
 use crate::api::Reason;
 use crate::base::clock;
-use crate::cells::quota::{EdgeCell, Refused};
+use crate::cells::quota::{EdgeCell, QuotaRefusal};
 use crate::cells::share::ShareCell;
-use crate::principal::{Charge, LimitCell, PERMITS, PlanLimit, Principal, Shortfall};
+use crate::principal::{CachedPrincipal, Charge, LimitCell, PERMITS, PlanLimit, Shortfall};
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::{LedgerTime, Mono};
 
@@ -16,11 +16,11 @@ impl PrincipalCache {
         &self,
         now: Mono,
         stale_ms: Option<u64>,
-        principal: &Principal,
+        principal: &CachedPrincipal,
         charge: &Charge,
         attempt: Attempt,
         shortfall: Shortfall,
-    ) -> Answer {
+    ) -> AttemptResult {
         let answer = match shortfall {
             Shortfall::Quota(index) => {
                 self.explain_quota_refusal(now, stale_ms, principal, charge, attempt, index)
@@ -43,11 +43,11 @@ impl PrincipalCache {
         &self,
         now: Mono,
         stale_ms: Option<u64>,
-        principal: &Principal,
+        principal: &CachedPrincipal,
         charge: &Charge,
         attempt: Attempt,
         index: usize,
-    ) -> Answer {
+    ) -> AttemptResult {
         // A peek trusts an estimate that says the quota is spent, unless the limit fails open now.
         let caller = &principal.caller;
         let fails_open = || caller.plan.fail_open.has(index) && self.fails_open_now(caller);
@@ -65,12 +65,12 @@ impl PrincipalCache {
     fn explain_rate_refusal(
         &self,
         stale_ms: Option<u64>,
-        principal: &Principal,
+        principal: &CachedPrincipal,
         charge: &Charge,
         attempt: Attempt,
         index: usize,
         wait_ms: Option<u64>,
-    ) -> Answer {
+    ) -> AttemptResult {
         let LimitCell::Share(cell) = &principal.limits.cells()[index] else {
             return self.miss(stale_ms, MissKind::NotReady);
         };
@@ -113,7 +113,7 @@ impl PrincipalCache {
             None => self.miss(stale_ms, MissKind::Share(index)),
         };
         let miss = (!is_peek).then_some(MissKind::Share(first.0));
-        Answer { miss, ..answer }
+        AttemptResult { miss, ..answer }
     }
 }
 
@@ -124,7 +124,7 @@ type Lack<'a> = (usize, &'a ShareCell, Units);
 /// that stays exhausted the longest and when to retry. Returns `None` if the issuers should be asked.
 fn quota_refusal(
     (now, time): (Mono, LedgerTime),
-    principal: &Principal,
+    principal: &CachedPrincipal,
     charge: &Charge,
     index: usize,
     trusts_estimate: bool,
@@ -140,7 +140,7 @@ fn quota_refusal(
         };
         let estimated = || {
             let is_spent = may_estimate && is_spent(limit, cell, cost);
-            is_spent.then_some(Refused::Now {
+            is_spent.then_some(QuotaRefusal::Now {
                 retry_after_ms: UNAVAILABLE_RETRY_MS,
             })
         };
@@ -152,7 +152,7 @@ fn quota_refusal(
             // No window is large enough.
             _ if cost > limit.ceiling() => None,
             // Reservations and other edges may return units, and other accounts may return credits.
-            (Refused::Now { retry_after_ms }, _)
+            (QuotaRefusal::Now { retry_after_ms }, _)
                 if limit.is_credited || !is_spent(limit, cell, cost) =>
             {
                 Some(retry_after_ms)
@@ -181,7 +181,11 @@ fn is_spent(limit: &PlanLimit, cell: &EdgeCell, cost: Units) -> bool {
 
 /// Names another rate in a refusal if that one would refuse the request for longer. Quotas are
 /// charged before rates, so no quota refuses a request that got as far as a rate.
-fn with_longest_wait(mut answer: Answer, principal: &Principal, charge: &Charge) -> Answer {
+fn with_longest_wait(
+    mut answer: AttemptResult,
+    principal: &CachedPrincipal,
+    charge: &Charge,
+) -> AttemptResult {
     let (limits, plan) = (&principal.limits, principal.limits.plan());
     let refused_by = answer.outcome.refused_by.map(usize::from);
     let Some(first) = refused_by.filter(|at| !plan.shadow.has(*at)) else {
@@ -222,7 +226,11 @@ fn sooner(issuer_ms: u64, share_ms: Option<u64>) -> u64 {
 /// The charged rate that stays empty the longest, by its issuer's last answer or by the estimate.
 ///
 /// Its issuer is asked first, because units granted by another rate would expire in the meantime.
-fn slowest_rate<'a>(principal: &'a Principal, now: Mono, charge: &Charge) -> Option<Lack<'a>> {
+fn slowest_rate<'a>(
+    principal: &'a CachedPrincipal,
+    now: Mono,
+    charge: &Charge,
+) -> Option<Lack<'a>> {
     let rates = principal.limits.rates_among(charge.limits);
     let short = rates.filter_map(|(index, _, cell)| {
         let cost = principal.limits.cost_on(index, charge);

@@ -68,7 +68,7 @@ impl Default for ReserveOptions {
 
 /// Who ends a reservation.
 #[derive(Clone, Copy)]
-pub(crate) enum Holder {
+pub(crate) enum ReservationOwner {
     /// Whoever presents its id.
     Application(ReserveOptions),
     /// The guard of a running request, however long the response takes.
@@ -88,7 +88,7 @@ pub struct ReservationId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Number {
     random: u64,
-    /// True for [`Holder::InFlight`]. An id that was parsed never has this, so no string names the
+    /// True for [`ReservationOwner::InFlight`]. An id that was parsed never has this, so no string names the
     /// reservation of a request that the proxy, the layer or Envoy is serving.
     is_in_flight: bool,
 }
@@ -192,7 +192,7 @@ fn after(from: Mono, ttl: Duration) -> Mono {
 }
 
 #[derive(Default)]
-struct Table {
+struct ReservationTable {
     /// How many numbers have been generated.
     last: u64,
     open: BTreeMap<Number, Open>,
@@ -203,7 +203,7 @@ struct Table {
     overrun: Units,
 }
 
-impl Table {
+impl ReservationTable {
     fn has_room(&self, customer: &Name) -> bool {
         let count = self.of_customer.get(customer).copied().unwrap_or(0);
         let allows = |(total, share): &(usize, usize)| self.open.len() < *total && count < *share;
@@ -245,7 +245,7 @@ fn random(keys: &HashKeys, index: u64) -> u64 {
 pub(crate) struct Reservations {
     keys: HashKeys,
     edge: u64,
-    table: Mutex<Table>,
+    table: Mutex<ReservationTable>,
     pub(crate) extra: Extra,
 }
 
@@ -260,7 +260,7 @@ impl Reservations {
         }
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
+    fn table(&self) -> MutexGuard<'_, ReservationTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -280,12 +280,12 @@ impl Reservations {
         &self,
         now: Mono,
         window_ms: u64,
-        holder: Holder,
+        holder: ReservationOwner,
         held: Reserved,
     ) -> ReservationId {
         let (options, is_in_flight) = match holder {
-            Holder::Application(options) => (options, false),
-            Holder::InFlight => (ReserveOptions::lasting(RESERVATION_TTL_MAX), true),
+            ReservationOwner::Application(options) => (options, false),
+            ReservationOwner::InFlight => (ReserveOptions::lasting(RESERVATION_TTL_MAX), true),
         };
         let open = Open {
             held,
@@ -400,7 +400,7 @@ impl Reservations {
 
     /// This runs under the table's lock, so that all usage is ready to report once the table is
     /// empty.
-    fn end(&self, _: &MutexGuard<'_, Table>, held: Reserved, used: &Charge) -> Permits {
+    fn end(&self, _: &MutexGuard<'_, ReservationTable>, held: Reserved, used: &Charge) -> Permits {
         let (priced, unleased, permits) = held.finish(used);
         self.extra.add(&priced.principal.caller, used, unleased);
         permits
@@ -469,12 +469,15 @@ impl Sums {
 mod tests {
     use super::*;
     use crate::principal::testing::{OWN, info, priced, principal};
-    use crate::principal::{Parts, Policy, Priced, Principal};
+    use crate::principal::{CachedPrincipal, ChargePolicy, Parts, Priced};
     use tollgate_core::quota::lessee::LesseeCell;
 
-    fn hold(principal: &Arc<Principal>, units: Units) -> Reserved {
+    fn hold(principal: &Arc<CachedPrincipal>, units: Units) -> Reserved {
         let full = priced(principal, units);
-        principal.limits.charge(&full, Policy::Reserve).unwrap();
+        principal
+            .limits
+            .charge(&full, ChargePolicy::Reserve)
+            .unwrap();
         let (principal, route) = (principal.clone(), None);
         Reserved::new(
             Priced {
@@ -488,8 +491,8 @@ mod tests {
         )
     }
 
-    fn lasting(ms: u64) -> Holder {
-        Holder::Application(ReserveOptions::lasting(Duration::from_millis(ms)))
+    fn lasting(ms: u64) -> ReservationOwner {
+        ReservationOwner::Application(ReserveOptions::lasting(Duration::from_millis(ms)))
     }
 
     /// A caller with 10 units, of which 4 are reserved until 100 ms.
@@ -587,7 +590,7 @@ mod tests {
     fn no_string_names_the_reservation_of_a_request_in_flight() {
         let reservations = Reservations::new(HashKeys::new((1, 2)));
         let held = hold(&principal(&info("k1", &[])).0, 1);
-        let id = reservations.add(Mono(0), 0, Holder::InFlight, held);
+        let id = reservations.add(Mono(0), 0, ReservationOwner::InFlight, held);
         let parsed = id.to_string().parse().unwrap();
         assert_eq!(reservations.settle(parsed, None), Err(SettleError::Unknown));
         assert_eq!(reservations.finish(parsed, &Charge::default()), None);

@@ -7,7 +7,7 @@ use super::map::PrincipalMap;
 use super::{Found, MissKind, Operation, PrincipalCache};
 use crate::api::{Reason, Request};
 use crate::principal::credential::Hash;
-use crate::principal::{Caller, Principal};
+use crate::principal::{CachedPrincipal, Caller};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -132,7 +132,7 @@ impl PrincipalCache {
     pub(super) fn require_seat(
         &self,
         now: Mono,
-        principal: &Principal,
+        principal: &CachedPrincipal,
         found: &mut Found<'_>,
         request: &Request<'_>,
         operation: Operation,

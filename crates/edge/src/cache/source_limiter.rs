@@ -19,13 +19,13 @@ use tollgate_core::model::account::network;
 const SOURCES: usize = 65_536;
 
 /// The budget of one address. It allows 700 wrong credentials in the first hour.
-const OF_ADDRESS: Allowance = Allowance {
+const OF_ADDRESS: GuessAllowance = GuessAllowance {
     burst: 100,
     refill_ms: 6000,
 };
 /// The budget that all requests without an address share. It is larger, because a guesser who uses it
 /// up keeps every new caller out.
-const WITHOUT_ADDRESS: Allowance = Allowance {
+const WITHOUT_ADDRESS: GuessAllowance = GuessAllowance {
     burst: 1000,
     refill_ms: 10,
 };
@@ -34,7 +34,7 @@ const WITHOUT_ADDRESS: Allowance = Allowance {
 /// guessing would fill the queue each time that it regains one guess.
 const LEFT_TO_WAIT_MIN: u64 = 10;
 
-struct Allowance {
+struct GuessAllowance {
     /// The size of a full budget.
     burst: u64,
     /// The time in which a budget regains one guess.
@@ -50,7 +50,7 @@ impl Source {
         Self(address.map(network))
     }
 
-    fn allowance(self) -> Allowance {
+    fn allowance(self) -> GuessAllowance {
         self.0.map_or(WITHOUT_ADDRESS, |_| OF_ADDRESS)
     }
 }
@@ -90,13 +90,13 @@ struct Budget {
 impl Budget {
     /// Uses up one guess. An empty budget stays empty, and never goes into debt.
     fn charge(&mut self, now: Mono, source: Source) {
-        let Allowance { burst, refill_ms } = source.allowance();
+        let GuessAllowance { burst, refill_ms } = source.allowance();
         let charged = self.full_at.max(now).plus_ms(refill_ms);
         self.full_at = charged.min(now.plus_ms(burst * refill_ms));
     }
 
     fn obstacle(&self, now: Mono, source: Source, suspicion: Suspicion) -> Option<Obstacle> {
-        let Allowance { burst, refill_ms } = source.allowance();
+        let GuessAllowance { burst, refill_ms } = source.allowance();
         let usable = match suspicion {
             Suspicion::New => burst,
             Suspicion::WrongBefore => burst / 2,
@@ -114,24 +114,24 @@ impl Budget {
     }
 }
 
-struct State {
+struct LimiterState {
     budgets: RecentMap<Source, Budget>,
     counts: GuessCounts,
 }
 
 /// The budgets of all sources. Clones share them.
 #[derive(Clone)]
-pub(crate) struct SourceLimiter(Arc<Mutex<State>>);
+pub(crate) struct SourceLimiter(Arc<Mutex<LimiterState>>);
 
 impl SourceLimiter {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(LimiterState {
             budgets: RecentMap::new(SOURCES),
             counts: GuessCounts::default(),
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, LimiterState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -69,14 +69,14 @@ impl Touched {
 /// The driver's side of [`Touched`]. A check adds its usage after it has marked its principal, so a
 /// group stays here until every check that can have marked it has ended.
 #[derive(Default)]
-pub(crate) struct Marks {
+pub(crate) struct TouchedBits {
     /// The groups that wait for `quiet`, and those that were marked after it was created.
     ending: BTreeSet<Group>,
     later: BTreeSet<Group>,
     quiet: Quiet,
 }
 
-impl Marks {
+impl TouchedBits {
     /// The groups whose cells may have changed since the last call. Read the cells afterwards.
     pub(crate) fn take(&mut self, touched: &Touched, counts: &Counts) -> BTreeSet<Group> {
         touched.take(&mut self.later);
@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn a_group_is_reported_until_the_check_that_marked_it_has_ended() {
-        let (touched, counts, mut marks) = (Touched::default(), Counts::new(), Marks::default());
+        let (touched, counts, mut marks) =
+            (Touched::default(), Counts::new(), TouchedBits::default());
         let [first, last] = [0, u64::MAX].map(|place| Hash { place, proof: 7 });
         assert!(
             [first, last]

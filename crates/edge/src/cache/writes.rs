@@ -3,8 +3,8 @@
 use super::source_limiter::Suspicion;
 use super::{Denial, PrincipalCache};
 use crate::api::Request;
-use crate::principal::Principal;
-use crate::principal::credential::{Hash, Presented};
+use crate::principal::CachedPrincipal;
+use crate::principal::credential::{Hash, PresentedCredential};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tollgate_core::base::ids::{Revision, Slot};
@@ -89,7 +89,11 @@ impl PrincipalCache {
     }
 
     /// Says how the lookup of this credential counts against its source, or `None` if it is no guess.
-    pub(crate) fn suspicion(&self, hash: Hash, presented: &Presented) -> Option<Suspicion> {
+    pub(crate) fn suspicion(
+        &self,
+        hash: Hash,
+        presented: &PresentedCredential,
+    ) -> Option<Suspicion> {
         match self.denial(hash) {
             _ if presented.is_authenticated() => None,
             None => Some(Suspicion::New),
@@ -105,7 +109,7 @@ impl PrincipalCache {
     }
 
     /// Adds or replaces a principal.
-    pub(crate) fn admit(&self, hash: Hash, principal: Arc<Principal>) {
+    pub(crate) fn admit(&self, hash: Hash, principal: Arc<CachedPrincipal>) {
         self.principals.insert(hash, principal);
         self.denials.pin().remove(&hash);
     }

@@ -26,14 +26,14 @@ const NOTHING_TOLD: Units = Units::MAX;
 #[derive(Clone, Debug)]
 pub(crate) struct EdgeCell {
     cell: CellRef,
-    word: Arc<IssuersWord>,
+    word: Arc<QuotaVerdict>,
     /// When the window of its account ends.
     ends_at: LedgerTime,
 }
 
 /// The issuer's last answer. Only the driver writes it, except for `is_shown` and `claimed`.
 #[derive(Debug)]
-struct IssuersWord {
+struct QuotaVerdict {
     refusal: AtomicU64,
     /// The number of missing units that was refused. It is written before `refusal`.
     refused_need: AtomicU64,
@@ -61,7 +61,7 @@ struct IssuersWord {
 
 /// A cached refusal by the issuer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum QuotaRefusal {
     /// Nothing is left at the moment, but other edges may return units.
     Now { retry_after_ms: u64 },
     /// The quota is spent or no limit is in force. Only a change to the catalog can help.
@@ -71,7 +71,7 @@ pub(crate) enum Refused {
 impl EdgeCell {
     /// Wraps an unused cell for an account whose window ends at `ends_at`.
     pub(crate) fn new(cell: CellRef, ends_at: LedgerTime) -> Self {
-        let word = Arc::new(IssuersWord {
+        let word = Arc::new(QuotaVerdict {
             refusal: AtomicU64::new(NO_REFUSAL),
             refused_need: AtomicU64::new(0),
             spent_at: AtomicU64::new(NOTHING_TOLD),
@@ -138,7 +138,7 @@ impl EdgeCell {
 
     /// The cached refusal that applies to a check of `cost`, for which the cell has too few units.
     /// `now` may be up to [`LATE_MS`] late.
-    pub(crate) fn refused(&self, now: Mono, cost: Units) -> Option<Refused> {
+    pub(crate) fn refused(&self, now: Mono, cost: Units) -> Option<QuotaRefusal> {
         // ORDERING: Acquire, paired with the Release in `set_refusal`, so a refusal is seen with
         // its own need or a newer one. At worst a new need is paired with the earlier expiry of the
         // previous refusal. A need never outlives its refusal.
@@ -151,8 +151,8 @@ impl EdgeCell {
             return None;
         }
         match refusal >> STATE_BITS {
-            FOR_GOOD_MS => Some(Refused::ForGood),
-            until if now.0.saturating_add(LATE_MS) < until => Some(Refused::Now {
+            FOR_GOOD_MS => Some(QuotaRefusal::ForGood),
+            until if now.0.saturating_add(LATE_MS) < until => Some(QuotaRefusal::Now {
                 retry_after_ms: until - now.0,
             }),
             _ => None,
@@ -344,7 +344,7 @@ mod tests {
         cell.set_refusal(Some(now));
         assert_eq!(
             cell.refused(Mono(400), 1),
-            Some(Refused::Now {
+            Some(QuotaRefusal::Now {
                 retry_after_ms: 600
             })
         );
@@ -354,7 +354,7 @@ mod tests {
             until: None,
             need: 1,
         }));
-        assert_eq!(cell.refused(Mono(u64::MAX), 1), Some(Refused::ForGood));
+        assert_eq!(cell.refused(Mono(u64::MAX), 1), Some(QuotaRefusal::ForGood));
         cell.set_refusal(None);
         assert_eq!(cell.refused(Mono(0), 1), None);
     }

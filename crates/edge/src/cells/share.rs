@@ -132,21 +132,21 @@ impl Deadline for End {
 /// The cell of one rate or concurrency limit. Clones share the cell.
 #[derive(Clone, Debug)]
 pub(crate) struct ShareCell {
-    units: Shared,
+    units: ShareCounter,
     contacts: Arc<SlotContacts>,
-    word: Arc<IssuersWord>,
+    word: Arc<ShareVerdict>,
 }
 
 /// The counter of a share.
 #[derive(Clone, Debug)]
-pub(crate) enum Shared {
+pub(crate) enum ShareCounter {
     Rate(RateRef),
     Permits(PermitRef),
 }
 
 /// The state that checks and the driver exchange about a share.
 #[derive(Debug, Default)]
-struct IssuersWord {
+struct ShareVerdict {
     /// The units of checks that found too little in the share.
     lacked: AtomicU64,
     /// Until this time in ms, checks that do not wait and cost at most `told_cost` are not reported
@@ -176,7 +176,7 @@ struct IssuersWord {
 
 impl ShareCell {
     /// Wraps an unused counter.
-    pub(crate) fn new(units: Shared, contacts: Arc<SlotContacts>) -> Self {
+    pub(crate) fn new(units: ShareCounter, contacts: Arc<SlotContacts>) -> Self {
         Self {
             units,
             contacts,
@@ -184,12 +184,12 @@ impl ShareCell {
         }
     }
 
-    pub(crate) fn units(&self) -> &Shared {
+    pub(crate) fn units(&self) -> &ShareCounter {
         &self.units
     }
 
     pub(crate) fn is_of_permits(&self) -> bool {
-        matches!(self.units, Shared::Permits(_))
+        matches!(self.units, ShareCounter::Permits(_))
     }
 
     /// True if this is the only reference to the cell.
@@ -278,7 +278,7 @@ impl ShareCell {
 
     /// The ms until the local share of a rate has `units`, or `None` if it never will.
     pub(crate) fn comes_in_ms(&self, units: Units) -> Option<u64> {
-        let Shared::Rate(cell) = &self.units else {
+        let ShareCounter::Rate(cell) = &self.units else {
             return None;
         };
         if let Some(wait_ms) = self.debt_wait_ms(units) {
@@ -297,13 +297,13 @@ impl ShareCell {
     pub(crate) fn level(&self) -> Units {
         match &self.units {
             // With a late clock, the most recent unit would be missing.
-            Shared::Rate(cell) => {
+            ShareCounter::Rate(cell) => {
                 let both = self.if_uneven(|now, balance| (balance.credit(now), balance.debt(now)));
                 let (credit, debt) = both.unwrap_or_default();
                 let level = cell.read(clock::nanos()).level;
                 level.saturating_add(credit).saturating_sub(debt)
             }
-            Shared::Permits(cell) => {
+            ShareCounter::Permits(cell) => {
                 let seen = cell.read();
                 seen.cap.saturating_sub(seen.in_use)
             }
@@ -352,7 +352,7 @@ impl ShareCell {
     /// If a debt stands in the way of a check, returns the ms until the rate has caught up. That
     /// time is `None` without a share, because only the issuer can tell then.
     pub(crate) fn debt_wait_ms(&self, cost: Units) -> Option<Option<u64>> {
-        let (Shared::Rate(cell), 1..) = (&self.units, self.debt()) else {
+        let (ShareCounter::Rate(cell), 1..) = (&self.units, self.debt()) else {
             return None;
         };
         let now_ns = clock::nanos();
@@ -372,7 +372,7 @@ impl ShareCell {
 
     /// Takes as many of `units` as the share of a rate has, and returns how many that were.
     fn take_up_to(&self, units: Units) -> Units {
-        let (Shared::Rate(cell), 1..) = (&self.units, units) else {
+        let (ShareCounter::Rate(cell), 1..) = (&self.units, units) else {
             return 0;
         };
         let now_ns = clock::nanos();
@@ -403,7 +403,7 @@ impl SharerCell for ShareCell {
             return 0;
         };
         match &self.units {
-            Shared::Rate(cell) => {
+            ShareCounter::Rate(cell) => {
                 let local = tollgate_counters::CellShare {
                     refill: share.refill.units_per_hour(),
                     cap: share.cap,
@@ -415,7 +415,7 @@ impl SharerCell for ShareCell {
                 rest.follow_share(share, brings, surrendered);
                 surrendered
             }
-            Shared::Permits(cell) => {
+            ShareCounter::Permits(cell) => {
                 cell.grant(contact, share.cap);
                 0
             }
@@ -424,11 +424,11 @@ impl SharerCell for ShareCell {
 
     fn void(&self) {
         match &self.units {
-            Shared::Rate(cell) => {
+            ShareCounter::Rate(cell) => {
                 cell.void();
                 self.rest().follow_share(Share::NONE, 0, 0);
             }
-            Shared::Permits(cell) => {
+            ShareCounter::Permits(cell) => {
                 cell.void();
             }
         }
@@ -437,15 +437,15 @@ impl SharerCell for ShareCell {
     fn wanted(&self) -> Units {
         let lacked = self.word.lacked.load(Ordering::Relaxed);
         match &self.units {
-            Shared::Rate(cell) => cell.taken().wrapping_add(lacked),
-            Shared::Permits(_) => lacked,
+            ShareCounter::Rate(cell) => cell.taken().wrapping_add(lacked),
+            ShareCounter::Permits(_) => lacked,
         }
     }
 
     fn in_use(&self) -> Option<Units> {
         match &self.units {
-            Shared::Rate(_) => None,
-            Shared::Permits(cell) => Some(cell.read().in_use),
+            ShareCounter::Rate(_) => None,
+            ShareCounter::Permits(cell) => Some(cell.read().in_use),
         }
     }
 }
@@ -460,17 +460,17 @@ mod tests {
     fn take(cell: &ShareCell, cost: u64) -> bool {
         let (contacts, now_ns) = (cell.contacts.table(), clock::nanos());
         match &cell.units {
-            Shared::Rate(rate) => {
+            ShareCounter::Rate(rate) => {
                 let taken = rate.try_take(contacts, now_ns, cost);
                 taken.map(|in_hand| rate.commit(in_hand)).is_ok()
             }
-            Shared::Permits(permits) => permits.try_take(contacts, now_ns, cost).is_ok(),
+            ShareCounter::Permits(permits) => permits.try_take(contacts, now_ns, cost).is_ok(),
         }
     }
 
     #[test]
     fn permits_in_use_stay_so_when_their_contact_ends() {
-        let permits = Shared::Permits(Arc::new(LimitBlock::new()).into());
+        let permits = ShareCounter::Permits(Arc::new(LimitBlock::new()).into());
         let cell = ShareCell::new(permits, SlotContacts::new());
         let share = |cap| Share {
             refill: Rate::ZERO,
@@ -490,7 +490,7 @@ mod tests {
     fn a_share_lives_as_long_as_its_deadline_and_a_place_is_used_again_from_nothing() {
         let contacts = SlotContacts::new();
         let rate = RateRef::new(Arc::new(LimitBlock::new()), 0).unwrap();
-        let cell = ShareCell::new(Shared::Rate(rate), contacts);
+        let cell = ShareCell::new(ShareCounter::Rate(rate), contacts);
         let share = Share {
             refill: Rate::per_hour(3600).unwrap(),
             cap: 3,

@@ -1,4 +1,4 @@
-//! [`Closing`]: the graceful shutdown of an edge.
+//! [`GracefulClose`]: the graceful shutdown of an edge.
 //!
 //! Each step starts when the previous one is complete. Running checks end, since they may put units
 //! back. Open reservations count in full. Usage is collected for the last time. Units and shares are
@@ -8,8 +8,8 @@
 use super::Output;
 use super::journal::JournalEntry;
 use super::links::Links;
-use super::reports::{Lost, Reports};
-use super::session::Session;
+use super::reports::{Reports, SessionLoss};
+use super::session::OwnSession;
 use crate::api::status::Left;
 use crate::cache::counts::{Counts, Quiet};
 use futures_channel::oneshot;
@@ -26,12 +26,12 @@ const CLOSE_AGAIN_MS: u64 = 500;
 pub(super) enum ClosingStep {
     /// No check is running any more. Collect the last usage, and return the units and shares.
     HandIn,
-    /// Call [`Closing::finish`]. `closed` is true if the ledger has closed the session.
+    /// Call [`GracefulClose::finish`]. `closed` is true if the ledger has closed the session.
     Finish { closed: bool },
 }
 
 /// The progress of a shutdown.
-pub(super) struct Closing {
+pub(super) struct GracefulClose {
     until: Mono,
     done: Option<oneshot::Sender<Left>>,
     left: Option<Left>,
@@ -44,7 +44,7 @@ pub(super) struct Closing {
     closed: bool,
 }
 
-impl Closing {
+impl GracefulClose {
     pub(super) fn new(until: Mono, done: oneshot::Sender<Left>) -> Self {
         Self {
             until,
@@ -69,7 +69,7 @@ impl Closing {
         &mut self,
         answer: &SessionAnswer,
         reports: &mut Reports,
-    ) -> Option<Lost> {
+    ) -> Option<SessionLoss> {
         reports.reporter().filter(|it| it.concerns(answer))?;
         if let ReportReply::Settled { .. } | ReportReply::Expired = answer.reply {
             self.note_closed(reports);
@@ -90,7 +90,7 @@ impl Closing {
         &mut self,
         now: Mono,
         counts: &Counts,
-        (session, reports): (&Session, &Reports),
+        (session, reports): (&OwnSession, &Reports),
         is_returned: impl FnOnce() -> bool,
         links: &mut Links,
     ) -> Option<ClosingStep> {

@@ -1,10 +1,10 @@
 //! The inputs and outputs of the [`Driver`](super::Driver).
 
 use super::callers::Asker;
-use super::journal::Step;
+use super::journal::WriteStep;
 use super::seats::Seating;
 use crate::api::status::{Left, Status};
-use crate::principal::credential::{Hash, Presented};
+use crate::principal::credential::{Hash, PresentedCredential};
 use crate::principal::{Caller, Wants};
 use futures_channel::oneshot;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,7 +25,7 @@ pub(crate) enum DriverRequest {
     /// Reactivate this caller if it is idle. No node is asked, and otherwise there is no reply.
     Reactivate {
         hash: Hash,
-        presented: Presented,
+        presented: PresentedCredential,
         wake: Option<Wake>,
     },
     /// Add a principal for the user or address of a check.
@@ -156,13 +156,13 @@ pub struct Arrival {
 }
 
 /// The address of each node that the edge should be connected to.
-pub(crate) type Addresses = BTreeMap<NodeId, String>;
+pub(crate) type NodeAddresses = BTreeMap<NodeId, String>;
 
 /// What the driver wants done with its connections.
 #[derive(Debug)]
 pub enum LinkOutput {
     /// Keep a connection open to each of these nodes, and to no other.
-    Dial(Addresses),
+    Dial(NodeAddresses),
     /// Start to pass messages on the new connection to this node.
     Accept(NodeId),
     /// Close the connection to this node for this reason, and connect again.
@@ -178,7 +178,7 @@ pub(crate) enum Output {
     Reply(Wake, DriverReply),
     /// Write to the journal, and call `handle_written` when that is on disk. There is one write at a
     /// time.
-    Write(Vec<Step>),
+    Write(Vec<WriteStep>),
     /// Publish this status.
     Status(Box<Status>),
     /// The graceful shutdown has ended. Close the connections and the journal, and then send the

@@ -11,15 +11,15 @@
 //! | [`Links`] | Knows the nodes and the cluster, and queues messages. |
 //! | [`Keepalives`] | Keeps in touch with the nodes, and detects silent issuers. |
 //! | [`CatalogView`] | Tracks the catalog's revision, its routes and ledger time. |
-//! | [`Session`] | Opens and resumes the session. |
+//! | [`OwnSession`] | Opens and resumes the session. |
 //! | [`Callers`] | Looks up credentials, and adds callers to the cache and removes them. |
 //! | [`Leases`] | Leases the units of quotas. |
 //! | [`Rates`] | Gets shares of rates and concurrency limits. |
-//! | [`Seats`] | Claims and renews seats. |
+//! | [`SeatClaims`] | Claims and renews seats. |
 //! | [`EstimateQuestions`] | Asks what is left of limits. |
 //! | [`Passes`] | Collects usage from the cells and measures demand. |
 //! | [`Reports`] | Journals usage and reports it. |
-//! | [`Closing`] | Orders the steps of a graceful shutdown. |
+//! | [`GracefulClose`] | Orders the steps of a graceful shutdown. |
 
 mod callers;
 mod catalog;
@@ -39,7 +39,7 @@ mod session;
 pub(crate) mod testing;
 
 pub(crate) use callers::Asker;
-pub(crate) use interface::{ANSWERS_MS, Addresses, DriverReply, DriverRequest, Output, Wake};
+pub(crate) use interface::{ANSWERS_MS, DriverReply, DriverRequest, NodeAddresses, Output, Wake};
 pub use interface::{Arrival, LinkEvent, LinkOutput};
 pub(crate) use links::hello;
 pub(crate) use seats::Seating;
@@ -49,7 +49,7 @@ use crate::api::status::{Left, Status, TrafficCounts};
 use crate::cache::PrincipalCache;
 use callers::{Callers, Context};
 use catalog::CatalogView;
-use closing::{Closing, ClosingStep};
+use closing::{ClosingStep, GracefulClose};
 use estimates::EstimateQuestions;
 use journal::{JournalEntry, JournalError, Kept};
 use keepalives::Keepalives;
@@ -57,9 +57,9 @@ use leases::Leases;
 use links::Links;
 use passes::{Passes, Sources};
 use rates::Rates;
-use reports::{Lost, Reports};
-use seats::Seats;
-use session::{Session, SessionNews};
+use reports::{Reports, SessionLoss};
+use seats::SeatClaims;
+use session::{OwnSession, SessionNews};
 use std::sync::Arc;
 use std::time::Duration;
 use tollgate_core::base::ids::{Boot, NodeId, Revision};
@@ -83,15 +83,15 @@ pub(crate) struct Driver {
     links: Links,
     keepalives: Keepalives,
     catalog: CatalogView,
-    session: Session,
+    session: OwnSession,
     callers: Callers,
     leases: Leases,
     rates: Rates,
-    seats: Seats,
+    seats: SeatClaims,
     estimates: EstimateQuestions,
     passes: Passes,
     reports: Reports,
-    closing: Option<Closing>,
+    closing: Option<GracefulClose>,
     timeout: Mono,
     /// True if an input has come since the parts were last asked for their output.
     has_input: bool,
@@ -117,11 +117,11 @@ impl Driver {
             callers: Callers::new(cache.clone()),
             leases: Leases::new(cache.clone()),
             rates: Rates::default(),
-            seats: Seats::default(),
+            seats: SeatClaims::default(),
             estimates: EstimateQuestions::default(),
             passes: Passes::new(kept.is_some().then(|| ms(config.journal_interval))),
             reports: Reports::new(config, kept.is_some()),
-            session: Session::new(seed, kept, cache.clone()),
+            session: OwnSession::new(seed, kept, cache.clone()),
             closing: None,
             timeout: Mono(0),
             has_input: true,
@@ -198,7 +198,7 @@ impl Driver {
             DriverRequest::Close { deadline, done } => {
                 self.cache.set_open(false);
                 self.callers.drop_held_lookups();
-                self.closing = Some(Closing::new(now.plus_ms(ms(deadline)), done));
+                self.closing = Some(GracefulClose::new(now.plus_ms(ms(deadline)), done));
             }
         }
     }
@@ -478,10 +478,10 @@ impl Driver {
         }
     }
 
-    fn handle_lost(&mut self, lost: Option<Lost>) {
+    fn handle_lost(&mut self, lost: Option<SessionLoss>) {
         match lost {
-            Some(Lost::Boot) => self.handle_fenced(),
-            Some(Lost::Session(why)) => self.session.handle_lost(why, &mut self.reports),
+            Some(SessionLoss::Boot) => self.handle_fenced(),
+            Some(SessionLoss::Session(why)) => self.session.handle_lost(why, &mut self.reports),
             None => {}
         }
     }
@@ -493,7 +493,7 @@ impl Driver {
         match &mut self.closing {
             // The session was closed as requested, and only the answer is missing.
             Some(closing) if closing.has_asked() => closing.note_closed(&mut self.reports),
-            _ => self.session.handle_fenced(&mut self.reports),
+            _ => self.session.handle_fenced(&self.reports),
         }
     }
 

@@ -3,7 +3,7 @@
 //! This module applies `report_spacing` and `journal_interval` and chooses the node. [`Reporter`]
 //! orders and repeats reports, and ensures that each is written before it is sent.
 
-use super::journal::{JournalEntry, Kept, Step, Ticket, WriteQueue, entries_of};
+use super::journal::{JournalEntry, Kept, Ticket, WriteQueue, WriteStep, entries_of};
 use super::links::Links;
 use super::{Output, ms};
 use crate::api::config::EdgeConfig;
@@ -25,7 +25,8 @@ use tollgate_core::quota::reporter::{JournalRecord, Reporter, ReporterEvent, Res
 const ELSEWHERE_MS: u64 = 100;
 
 /// What the ledger no longer accepts.
-pub(super) enum Lost {
+#[derive(Clone, Copy)]
+pub(super) enum SessionLoss {
     /// This boot, because the session has a later one.
     Boot,
     /// The session, for this reason.
@@ -300,7 +301,7 @@ impl Reports {
         true
     }
 
-    pub(super) fn handle_answer(&mut self, answer: &SessionAnswer) -> Option<Lost> {
+    pub(super) fn handle_answer(&mut self, answer: &SessionAnswer) -> Option<SessionLoss> {
         let reporter = self.reporter.as_mut()?;
         let before = reporter.unacknowledged();
         let event = reporter.handle_answer(answer);
@@ -312,8 +313,8 @@ impl Reports {
             self.avoid = None;
             self.append_records([JournalRecord::Acknowledged(*last_seq)]);
         }
-        Some(Lost::Session(match event? {
-            ReporterEvent::Fenced => return Some(Lost::Boot),
+        Some(SessionLoss::Session(match event? {
+            ReporterEvent::Fenced => return Some(SessionLoss::Boot),
             ReporterEvent::SessionLost => "the ledger does not know the session",
             ReporterEvent::LedgerAhead => "the ledger knows reports that this edge does not",
             ReporterEvent::Mismatch => {
@@ -328,17 +329,17 @@ impl Reports {
 
     /// Queues an entry for the journal, and returns a ticket for [`Reports::is_written`].
     pub(super) fn append(&mut self, entry: JournalEntry) -> Ticket {
-        self.journal.push([Step::Append(entry)])
+        self.journal.push([WriteStep::Append(entry)])
     }
 
     fn append_records(&mut self, records: impl IntoIterator<Item = JournalRecord>) -> Ticket {
         let entries = records.into_iter().flat_map(entries_of);
-        self.journal.push(entries.map(Step::Append))
+        self.journal.push(entries.map(WriteStep::Append))
     }
 
     /// Moves the journal of a lost session out of the way.
     pub(super) fn put_journal_aside(&mut self) {
-        self.journal.push([Step::PutAside]);
+        self.journal.push([WriteStep::PutAside]);
     }
 
     pub(super) fn is_written(&self, ticket: Ticket) -> bool {

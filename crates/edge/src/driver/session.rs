@@ -1,6 +1,6 @@
 //! Opens and resumes the edge's session with the ledger, and handles being fenced.
 //!
-//! A start number is written to disk before it is sent ([`Session::ticket`]), so that a start that
+//! A start number is written to disk before it is sent ([`OwnSession::ticket`]), so that a start that
 //! crashed cannot fence a later one. A fenced edge without a journal stops, because another process
 //! has taken over its identity. With a journal, the lock proves that this is the only process, so
 //! it reopens the session and keeps its cells.
@@ -53,7 +53,7 @@ pub(super) enum SessionNews {
 }
 
 /// The state of the session, and the start number under which it is opened.
-pub(super) struct Session {
+pub(super) struct OwnSession {
     cache: Arc<PrincipalCache>,
     phase: Phase,
     /// The random number from which the steps between start numbers are derived.
@@ -65,7 +65,7 @@ pub(super) struct Session {
     kept: Option<Kept>,
 }
 
-impl Session {
+impl OwnSession {
     pub(super) fn new(seed: u64, kept: Option<Kept>, cache: Arc<PrincipalCache>) -> Self {
         let resumed = kept.as_ref().and_then(|kept| kept.session);
         let mut session = Self {

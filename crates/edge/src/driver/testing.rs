@@ -6,7 +6,7 @@ use crate::cache::PrincipalCache;
 use crate::cells::quota::EdgeCell;
 use crate::cells::share::ShareCell;
 use crate::principal::Caller;
-use crate::principal::credential::{HashKeys, Presented};
+use crate::principal::credential::{HashKeys, PresentedCredential};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +44,8 @@ pub(crate) fn outputs(driver: &mut Driver, now: Mono) -> Vec<Output> {
     std::iter::from_fn(|| driver.poll_output(now)).collect()
 }
 
-pub(crate) fn presented(caller: &Caller) -> Presented {
-    Presented {
+pub(crate) fn presented(caller: &Caller) -> PresentedCredential {
+    PresentedCredential {
         key: caller.key.clone(),
         environment: Some(caller.environment),
         secret_sha256: [0; 32],

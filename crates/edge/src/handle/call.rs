@@ -4,7 +4,7 @@ use super::{Decision, Edge};
 use crate::api::{Outcome, Reason, Request};
 use crate::cache::reservations::{ReservationId, ReserveOptions};
 use crate::cache::{Acquired, Attempt, Found, Operation};
-use crate::principal::Principal;
+use crate::principal::CachedPrincipal;
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
 
@@ -177,7 +177,10 @@ impl Call<'_> {
 
 /// The costs of a refused reservation, lowered to what its quotas hold at this edge. Returns `None`
 /// if one of them has nothing left.
-fn what_fits<'p>(principal: &'p Principal, refused: &Decision) -> Option<Vec<(&'p str, Units)>> {
+fn what_fits<'p>(
+    principal: &'p CachedPrincipal,
+    refused: &Decision,
+) -> Option<Vec<(&'p str, Units)>> {
     let (plan, wanted) = (principal.limits.plan(), &refused.charge);
     let enforced = wanted.without(plan.shadow);
     let has_other_costs = wanted.costs().any(|(meter, cost)| meter != 0 && cost > 0);

@@ -4,7 +4,7 @@ use crate::api::{
     Identity, LimitDetails, LimitKind, LimitPolicy, LimitState, Outcome, Reason, Verdict,
 };
 use crate::cache::seats::SeatView;
-use crate::principal::{Charge, LimitMask, PERMITS, Principal};
+use crate::principal::{CachedPrincipal, Charge, LimitMask, PERMITS};
 use std::fmt;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
@@ -20,7 +20,7 @@ use tollgate_core::model::terms::{CallerTerms, Scope, UNCAPPED};
 pub struct Decision {
     /// The reason and the retry time.
     pub outcome: Outcome,
-    pub(crate) principal: Option<Arc<Principal>>,
+    pub(crate) principal: Option<Arc<CachedPrincipal>>,
     pub(crate) identity: Option<Identity>,
     pub(crate) route: Option<Arc<Route>>,
     pub(crate) charge: Charge,

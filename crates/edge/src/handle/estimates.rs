@@ -4,7 +4,7 @@ use super::{Decision, Edge};
 use crate::api::Request;
 use crate::cache::{Attempt, Operation};
 use crate::driver::DriverRequest;
-use crate::principal::Principal;
+use crate::principal::CachedPrincipal;
 use crate::shell::time;
 use futures_channel::oneshot;
 use std::time::Duration;
@@ -26,7 +26,7 @@ impl Edge {
     }
 
     /// Updates the estimates of a caller's limits, unless its issuer is unreachable.
-    pub(super) async fn refresh_estimates_of(&self, principal: &Principal) {
+    pub(super) async fn refresh_estimates_of(&self, principal: &CachedPrincipal) {
         let caller = principal.caller.clone();
         if self.cache.is_silent(caller.slot()) {
             return;

@@ -10,7 +10,7 @@ use crate::cache::{Denial, PrincipalCache};
 use crate::cells::quota::EdgeCell;
 use crate::cells::share::{End, ShareCell, SlotContacts};
 use crate::principal::credential::HashKeys;
-use crate::principal::{LimitCell, OpenCells, Parts, Plans, Principal};
+use crate::principal::{CachedPrincipal, LimitCell, OpenCells, Parts, Plans};
 use crate::shell::Mailbox;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -208,7 +208,7 @@ impl FakeEdge {
         };
         let caller = state.plans.caller_with(&info, &Arc::new(terms));
         let parts = Parts::gather(&caller, &*state, &[]);
-        let principal = Principal::new(caller, &parts, None);
+        let principal = CachedPrincipal::new(caller, &parts, None);
         for ((limit, account), cell) in principal.caller.limits().zip(principal.limits.cells()) {
             state.fill(&account.id, cell, (limit.allowance, limit.overage_cap));
         }

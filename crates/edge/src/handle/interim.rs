@@ -9,7 +9,7 @@ use super::{Admission, Edge, InFlight};
 use crate::api::Reason;
 use crate::cache::Operation;
 use crate::cache::reservations::{RESERVATION_TTL_MAX, ReservationId};
-use crate::principal::{Charge, Priced, Principal, Reserved};
+use crate::principal::{CachedPrincipal, Charge, Priced, Reserved};
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::account::Name;
@@ -23,7 +23,7 @@ const SWITCHING_PROTOCOLS: u16 = 101;
 pub struct Interim {
     edge: Edge,
     reservation: ReservationId,
-    principal: Arc<Principal>,
+    principal: Arc<CachedPrincipal>,
     /// The part of the usage that can be counted now.
     due: Charge,
     /// The bytes and time so far, and one more unit of each that is still growing.
@@ -170,7 +170,7 @@ impl Unsettled {
     }
 
     /// Keeps the reservation open. If the caller has other windows or terms by now, it moves there.
-    fn follow(&mut self, edge: &Edge, route: &Route, principal: Arc<Principal>) {
+    fn follow(&mut self, edge: &Edge, route: &Route, principal: Arc<CachedPrincipal>) {
         let (reservations, now) = (&edge.cache.reservations, edge.clock.of_checks());
         let prolonged = reservations.prolong(self.reservation, now, RESERVATION_TTL_MAX);
         if prolonged.is_some() && Arc::ptr_eq(&principal, &self.priced.principal) {

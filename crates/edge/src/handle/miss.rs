@@ -5,7 +5,7 @@
 use super::{Decision, Edge};
 use crate::api::{Cost, Outcome, Reason, Request};
 use crate::cache::source_limiter::{Obstacle, Source};
-use crate::cache::{Answer, Attempt, Found, MissKind, Operation, UNAVAILABLE_RETRY_MS};
+use crate::cache::{Attempt, AttemptResult, Found, MissKind, Operation, UNAVAILABLE_RETRY_MS};
 use crate::cells::share::ShareCell;
 use crate::driver::{ANSWERS_MS, Asker, DriverReply, DriverRequest, Wake};
 use crate::principal::credential::{self, Hash};
@@ -117,7 +117,11 @@ impl fmt::Display for Miss {
 impl Edge {
     /// Splits an answer into its outcome and what the driver should be asked for.
     #[inline]
-    pub(super) fn classify(&self, answer: Answer, found: &Found<'_>) -> (Outcome, Option<Miss>) {
+    pub(super) fn classify(
+        &self,
+        answer: AttemptResult,
+        found: &Found<'_>,
+    ) -> (Outcome, Option<Miss>) {
         let mut outcome = answer.outcome;
         let miss = match answer.miss {
             Some(kind) if !self.is_complete => Some(Miss::of(kind, found)),

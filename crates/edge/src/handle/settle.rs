@@ -3,7 +3,7 @@
 use super::Edge;
 use crate::cache::reservations::{ReservationError, ReservationId, SettleError};
 use crate::driver::{DriverReply, DriverRequest};
-use crate::principal::{Charge, Priced, Principal, Wants};
+use crate::principal::{CachedPrincipal, Charge, Priced, Wants};
 use crate::shell::time::{self, Instant};
 use futures_channel::oneshot;
 use std::time::Duration;
@@ -145,7 +145,12 @@ impl Edge {
     ///
     /// Usage that no lease covers does not lower what a quota has left. The reservation therefore
     /// holds each unit as soon as it arrives, so that other requests cannot spend it as well.
-    pub(super) async fn cover(&self, id: ReservationId, principal: &Principal, charge: &Charge) {
+    pub(super) async fn cover(
+        &self,
+        id: ReservationId,
+        principal: &CachedPrincipal,
+        charge: &Charge,
+    ) {
         let deadline = time::now() + self.cold_deadline;
         for _ in 0..COVER_ROUNDS_MAX {
             let lacking = self.cache.reservations.with(id, |held| held.cover(charge));
@@ -168,7 +173,7 @@ impl Edge {
     ///
     /// The exact remainder is unknown, so this is a binary search between the local balance and
     /// the issuer's last estimate.
-    pub(super) async fn lease_remainder(&self, principal: &Principal, charge: &Charge) {
+    pub(super) async fn lease_remainder(&self, principal: &CachedPrincipal, charge: &Charge) {
         let deadline = time::now() + self.cold_deadline;
         for (index, cell, cost) in principal.limits.charged_quotas(charge) {
             let mut most = cost.min(principal.limits.plan().limits[index].unreserved(cell));
@@ -195,7 +200,7 @@ impl Edge {
 
     /// Asks for a unit of each quota that no issuer has said anything about yet, because the answer
     /// tells how much is left.
-    pub(super) async fn fetch_estimates(&self, principal: &Principal) {
+    pub(super) async fn fetch_estimates(&self, principal: &CachedPrincipal) {
         let deadline = time::now() + self.cold_deadline;
         for _ in principal.limits.plan().quotas.indexes() {
             let accounts = principal.caller.accounts.iter().enumerate();
@@ -215,7 +220,7 @@ impl Edge {
 
     /// Waits until the units have arrived or one account is refused. Returns `false` if the issuer
     /// did not answer.
-    async fn lease(&self, principal: &Principal, wants: Wants, deadline: Instant) -> bool {
+    async fn lease(&self, principal: &CachedPrincipal, wants: Wants, deadline: Instant) -> bool {
         if self.cache.is_silent(principal.caller.slot()) {
             return false;
         }

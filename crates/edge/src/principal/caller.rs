@@ -23,12 +23,12 @@ pub(crate) struct Caller {
     pub(crate) valid_until: Option<LedgerTime>,
     pub(crate) plan: Arc<CompiledPlan>,
     /// One for each limit, in the order of the plan.
-    pub(crate) accounts: Box<[Account]>,
+    pub(crate) accounts: Box<[LimitAccount]>,
 }
 
 /// The account that one limit counts in during the current window.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Account {
+pub(crate) struct LimitAccount {
     pub(crate) id: AccountId,
     /// When the window ends.
     pub(crate) ends_at: LedgerTime,
@@ -37,7 +37,7 @@ pub(crate) struct Account {
 
 impl Caller {
     pub(super) fn new(info: &PrincipalInfo, plan: Arc<CompiledPlan>) -> Arc<Self> {
-        let account = |limit: &PrincipalLimit| Account {
+        let account = |limit: &PrincipalLimit| LimitAccount {
             id: limit.account.clone(),
             ends_at: limit.ends_at(),
             calendar: limit.calendar.clone(),
@@ -92,7 +92,7 @@ impl Caller {
             .unwrap_or(LedgerTime::NEVER)
     }
 
-    pub(crate) fn limits(&self) -> impl Iterator<Item = (&PlanLimit, &Account)> {
+    pub(crate) fn limits(&self) -> impl Iterator<Item = (&PlanLimit, &LimitAccount)> {
         self.plan.limits.iter().zip(&self.accounts)
     }
 

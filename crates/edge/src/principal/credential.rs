@@ -30,14 +30,14 @@ use tollgate_counters::FlatKey;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Hash {
     /// The half that determines the position in the map.
-    pub(crate) place: Place,
+    pub(crate) place: CachePlace,
     /// The other half.
     pub(crate) proof: u64,
 }
 
 /// A position in the map of principals. Only credentials that a node knows are stored there, and
 /// their secrets are random, so positions are well distributed.
-pub(crate) type Place = u64;
+pub(crate) type CachePlace = u64;
 
 /// A hasher that passes on its input, which is already a keyed hash.
 #[derive(Default)]
@@ -184,7 +184,7 @@ fn as_own_key(credential: &str) -> Option<&[u8; CREDENTIAL_BYTES]> {
 
 /// The parts of a presented credential that may be sent to a node. See [`Lookup::to_fields`].
 #[derive(Clone)]
-pub(crate) struct Presented {
+pub(crate) struct PresentedCredential {
     pub(crate) key: Name,
     /// The environment in the key's prefix, if it has one. The prefix can be forged, so the node's
     /// answer decides.
@@ -194,7 +194,7 @@ pub(crate) struct Presented {
     pub(crate) slot: Option<Slot>,
 }
 
-impl Presented {
+impl PresentedCredential {
     /// True for the anonymous caller and for a caller whose token or signature was verified. Neither
     /// is guessing, even if the catalog does not know it.
     pub(crate) fn is_authenticated(&self) -> bool {
@@ -220,9 +220,12 @@ pub(crate) fn slot(presented: &str) -> Option<Slot> {
 }
 
 /// What to send to a node, or `None` if no node can know the caller of this request.
-pub(crate) fn parse(request: &Request<'_>, accepted: &AcceptedCredentials) -> Option<Presented> {
+pub(crate) fn parse(
+    request: &Request<'_>,
+    accepted: &AcceptedCredentials,
+) -> Option<PresentedCredential> {
     if let Ok(parts) = credential::parse(request.credential) {
-        return Some(Presented {
+        return Some(PresentedCredential {
             key: Name::new(parts.key).ok()?,
             environment: Some(parts.environment),
             secret_sha256: parts.secret_sha256(),
@@ -237,7 +240,7 @@ pub(crate) fn parse(request: &Request<'_>, accepted: &AcceptedCredentials) -> Op
         None if request.is_anonymous() => Lookup::Identity(IdentityDigest::anonymous()).to_fields(),
         None => Lookup::imported(request.credential).to_fields(),
     };
-    Some(Presented {
+    Some(PresentedCredential {
         key,
         environment: None,
         secret_sha256,

@@ -1,14 +1,14 @@
 //! [`LimitSet`]: the cells of one caller's limits, and the one function that charges them.
 //!
 //! Every decision goes through [`LimitSet::charge`]: checks, reservations, peeks, reported usage
-//! and checks during an outage. They differ only in their [`Charge`] and [`Policy`]. The cells are
+//! and checks during an outage. They differ only in their [`Charge`] and [`ChargePolicy`]. The cells are
 //! created in `parts.rs`.
 
 use super::plan::{CompiledPlan, PlanLimit};
 use super::{Charge, LimitMask, PERMITS, Parts};
 use crate::base::clock;
 use crate::cells::quota::EdgeCell;
-use crate::cells::share::{ShareCell, Shared, SlotContacts, wait_ms};
+use crate::cells::share::{ShareCell, ShareCounter, SlotContacts, wait_ms};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
@@ -21,7 +21,7 @@ use tollgate_counters::{
 
 /// How a [`Charge`] is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Policy {
+pub(crate) enum ChargePolicy {
     /// Takes the cost from every limit and adds it to the meters.
     Take,
     /// Takes the cost from every limit, but only holds the quota units and meters nothing yet. A
@@ -126,8 +126,8 @@ impl LimitSet {
                     set.quotas.push(Counter { cell, limit, meter });
                 }
                 LimitCell::Share(cell) => match cell.units().clone() {
-                    Shared::Rate(cell) => set.rates.push(Counter { cell, limit, meter }),
-                    Shared::Permits(cell) => set.permits.push(Counter { cell, limit, meter }),
+                    ShareCounter::Rate(cell) => set.rates.push(Counter { cell, limit, meter }),
+                    ShareCounter::Permits(cell) => set.permits.push(Counter { cell, limit, meter }),
                 },
             }
         }
@@ -255,32 +255,36 @@ impl LimitSet {
     /// It locks only a rate that has a debt or a credit, and allocates only for a forced charge that
     /// finds too few units. Permits that it takes must be released through [`Permits`](super::Permits).
     #[inline]
-    pub(crate) fn charge(&self, charge: &Charge, policy: Policy) -> Result<Unleased, Shortfall> {
+    pub(crate) fn charge(
+        &self,
+        charge: &Charge,
+        policy: ChargePolicy,
+    ) -> Result<Unleased, Shortfall> {
         match policy {
-            Policy::Take => {
+            ChargePolicy::Take => {
                 self.take(charge, policy)?;
                 for (meter, cost) in charge.costs() {
                     self.usages[meter].add(cost);
                 }
             }
-            Policy::Reserve => self.take(charge, policy)?,
-            Policy::Force { waived } => {
+            ChargePolicy::Reserve => self.take(charge, policy)?,
+            ChargePolicy::Force { waived } => {
                 self.take(&charge.without(waived), policy)?;
                 return Ok(self.drain(charge, waived));
             }
-            Policy::Peek { now, local_only } => self.peek(charge, now, local_only)?,
+            ChargePolicy::Peek { now, local_only } => self.peek(charge, now, local_only)?,
         }
         Ok(Unleased::new())
     }
 
     /// Takes the cost from every limit of `charge`, or from none.
-    fn take(&self, charge: &Charge, policy: Policy) -> Result<(), Shortfall> {
+    fn take(&self, charge: &Charge, policy: ChargePolicy) -> Result<(), Shortfall> {
         let quotas = selected(&self.quotas, charge).map(|counter| Take {
             cell: &counter.cell,
             cost: charge.cost(counter.meter.into()),
         });
         // The one shortcut: quotas alone do not need the exact clock, which is slow to read.
-        if policy != Policy::Reserve && charge.limits.without(self.plan.quotas).is_empty() {
+        if policy != ChargePolicy::Reserve && charge.limits.without(self.plan.quotas).is_empty() {
             return take_all(quotas)
                 .map_err(|short| self.shortfall(charge, LimitShort::Quota(short)));
         }
@@ -295,7 +299,7 @@ impl LimitSet {
     fn take_with_balances<'a>(
         &'a self,
         charge: &Charge,
-        policy: Policy,
+        policy: ChargePolicy,
         quotas: impl Iterator<Item = Take<'a>> + Clone,
     ) -> Result<(), Shortfall> {
         let rates = || self.rates_among(charge.limits);
@@ -328,7 +332,7 @@ impl LimitSet {
     fn take_cells<'a>(
         &'a self,
         charge: &Charge,
-        policy: Policy,
+        policy: ChargePolicy,
         quotas: impl Iterator<Item = Take<'a>> + Clone,
         credited: impl Fn(usize) -> Units,
     ) -> Result<(), Shortfall> {
@@ -345,7 +349,7 @@ impl LimitSet {
             prefetch_index::prefetch_index(std::slice::from_ref(&*counter.cell), 0);
         }
         let (contacts, clock) = (self.contacts.table(), clock::nanos);
-        let taken = if policy == Policy::Reserve {
+        let taken = if policy == ChargePolicy::Reserve {
             hold_limits::<RATES_MAX, _, _, _>(contacts, clock(), clock, quotas, permits, rates)
         } else {
             take_limits::<RATES_MAX, _, _, _>(contacts, clock(), clock, quotas, permits, rates)
@@ -431,7 +435,7 @@ mod tests {
     use super::*;
     use crate::cells::share::End;
     use crate::principal::testing::{OWN, info, limited, priced, principal};
-    use crate::principal::{OpenCells, Plans, Principal};
+    use crate::principal::{CachedPrincipal, OpenCells, Plans};
     use std::collections::BTreeMap;
     use tollgate_core::model::account::AccountId;
     use tollgate_core::model::rate::Rate;
@@ -441,9 +445,12 @@ mod tests {
 
     const DAILY: &str = "live/acme/-/customer/daily/open";
 
-    fn take(principal: &Principal, cost: Units) -> Result<(), Shortfall> {
+    fn take(principal: &CachedPrincipal, cost: Units) -> Result<(), Shortfall> {
         let charge = priced(principal, cost);
-        principal.limits.charge(&charge, Policy::Take).map(drop)
+        principal
+            .limits
+            .charge(&charge, ChargePolicy::Take)
+            .map(drop)
     }
 
     fn metered(parts: &Parts) -> Vec<Units> {
@@ -472,15 +479,18 @@ mod tests {
         parts.accounts.iter().for_each(|(_, cell)| cell.deposit(10));
         let charge = priced(&principal, 1).map(|meter, _| [1, 7][meter]);
         let apply = |policy| principal.limits.charge(&charge, policy);
-        assert_eq!(apply(Policy::Take), Ok(vec![]));
+        assert_eq!(apply(ChargePolicy::Take), Ok(vec![]));
         assert_eq!((used(&parts), metered(&parts)), (vec![1, 7], vec![1, 7]));
         let (now, local_only, waived) = (Mono(0), true, LimitMask::NONE);
-        let (peek, force) = (Policy::Peek { now, local_only }, Policy::Force { waived });
-        for policy in [Policy::Take, Policy::Reserve, peek, force] {
+        let (peek, force) = (
+            ChargePolicy::Peek { now, local_only },
+            ChargePolicy::Force { waived },
+        );
+        for policy in [ChargePolicy::Take, ChargePolicy::Reserve, peek, force] {
             assert_eq!(apply(policy), Err(Shortfall::Quota(1)), "{policy:?}");
         }
         let waived = LimitMask::ALL;
-        assert_eq!(apply(Policy::Force { waived }), Ok(vec![(1, 4)]));
+        assert_eq!(apply(ChargePolicy::Force { waived }), Ok(vec![(1, 4)]));
         assert_eq!(used(&parts), [2, 10]);
     }
 
@@ -489,7 +499,10 @@ mod tests {
         let (principal, parts) = principal(&limited("rqr", "monday"));
         let take = |cost, skipped| {
             let charge = priced(&principal, cost).without(skipped);
-            principal.limits.charge(&charge, Policy::Take).map(drop)
+            principal
+                .limits
+                .charge(&charge, ChargePolicy::Take)
+                .map(drop)
         };
         let mut skipped = LimitMask::NONE;
         assert_eq!(take(1, skipped), Err(Shortfall::Quota(1)));
@@ -528,7 +541,7 @@ mod tests {
                     // On the next day the rates keep their cells. Quotas and meters get new ones.
                     let caller = Plans::default().caller(&limited(limits, "tuesday"));
                     parts = Parts::gather(&caller, &parts, &[]);
-                    principal = Principal::new(caller, &parts, None);
+                    principal = CachedPrincipal::new(caller, &parts, None);
                 }
                 let end = End::new(Mono(u64::MAX));
                 for (limit, cell) in principal.limits.cells.iter().enumerate() {
@@ -568,7 +581,7 @@ mod tests {
         let second =
             Plans::default().caller(&info("k2", &[(DAILY, "requests"), (own, "requests")]));
         let second_parts = Parts::gather(&second, &open, &[]);
-        let second = Principal::new(second, &second_parts, None);
+        let second = CachedPrincipal::new(second, &second_parts, None);
         first_parts.accounts[0].1.deposit(3);
         second_parts.accounts[1].1.deposit(3);
         assert_eq!((take(&first, 1), take(&second, 2)), (Ok(()), Ok(())));
@@ -586,7 +599,7 @@ mod tests {
         let after = Plans::default().caller(&info("k1", &[(OWN, "requests"), (DAILY, "bytes")]));
         let next = Parts::gather(&after, &open, &parts.meters);
         next.accounts[1].1.deposit(9);
-        take(&Principal::new(after, &next, None), 1).unwrap();
+        take(&CachedPrincipal::new(after, &next, None), 1).unwrap();
         assert_eq!((used(&next), metered(&next)), (vec![5, 1], vec![5, 1]));
     }
 }

@@ -1,4 +1,4 @@
-//! [`Principal`]: a caller together with the cells of its limits.
+//! [`CachedPrincipal`]: a caller together with the cells of its limits.
 //!
 //! The driver creates principals and checks read them. The core's `Tariff` says what a request
 //! costs, and `limit_set.rs` charges that.
@@ -14,7 +14,7 @@ pub(crate) mod subject;
 pub(crate) mod testing;
 
 pub(crate) use caller::{Caller, Wants};
-pub(crate) use limit_set::{LimitCell, Policy, Shortfall, Unleased};
+pub(crate) use limit_set::{ChargePolicy, LimitCell, Shortfall, Unleased};
 pub(crate) use parts::{MeterCell, OpenCells, Parts};
 pub(crate) use plan::{CompiledPlan, PlanLimit, Plans};
 pub(crate) use reserved::{PERMITS, Permits, Priced, Reserved};
@@ -28,19 +28,19 @@ use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::catalog::Allowance;
 
 /// An active caller with the cells of its current windows.
-pub(crate) struct Principal {
+pub(crate) struct CachedPrincipal {
     pub(crate) caller: Arc<Caller>,
     pub(crate) limits: LimitSet,
     /// When the earliest window ends or the secret expires.
     pub(crate) ends_at: LedgerTime,
     /// The principal that takes over at `ends_at`, if the driver has prepared it.
-    pub(crate) next: Option<Arc<Principal>>,
+    pub(crate) next: Option<Arc<CachedPrincipal>>,
     /// Set by activity that the usage cells do not show: refused and waiting checks, running
     /// requests, and forced charges.
     in_use: AtomicBool,
 }
 
-impl Principal {
+impl CachedPrincipal {
     pub(crate) fn new(caller: Arc<Caller>, parts: &Parts, next: Option<Arc<Self>>) -> Arc<Self> {
         let ends = parts.accounts.iter().map(|(_, cell)| cell.ends_at());
         let ends_at = ends.chain(caller.valid_until).min();
@@ -61,7 +61,7 @@ impl Principal {
         }
     }
 
-    /// Clears the mark of [`Principal::note_use`], and returns whether it was set.
+    /// Clears the mark of [`CachedPrincipal::note_use`], and returns whether it was set.
     pub(crate) fn take_use(&self) -> bool {
         self.in_use.swap(false, Ordering::Relaxed)
     }

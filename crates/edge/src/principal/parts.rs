@@ -6,7 +6,7 @@
 
 use super::Caller;
 use crate::cells::quota::EdgeCell;
-use crate::cells::share::{ShareCell, Shared, SlotContacts};
+use crate::cells::share::{ShareCell, ShareCounter, SlotContacts};
 use std::sync::Arc;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::{AccountId, Name};
@@ -101,7 +101,7 @@ impl NewCells {
                 && let Some(rate) = RateRef::new(block.clone(), *taken)
             {
                 *taken += 1;
-                return ShareCell::new(Shared::Rate(rate), contacts);
+                return ShareCell::new(ShareCounter::Rate(rate), contacts);
             }
             self.begin_limits();
         }
@@ -110,7 +110,7 @@ impl NewCells {
     fn permits(&mut self, contacts: Arc<SlotContacts>) -> ShareCell {
         let block = self.permits.take();
         let block = block.unwrap_or_else(|| Arc::new(LimitBlock::new()));
-        ShareCell::new(Shared::Permits(block.into()), contacts)
+        ShareCell::new(ShareCounter::Permits(block.into()), contacts)
     }
 
     fn quota(&mut self, ends_at: LedgerTime) -> EdgeCell {

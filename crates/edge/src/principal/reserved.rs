@@ -2,8 +2,8 @@
 //!
 //! Everything that is held must be counted as used or given back exactly once.
 
-use super::{Charge, LimitCell, Principal, Unleased};
-use crate::cells::share::{ShareCell, Shared};
+use super::{CachedPrincipal, Charge, LimitCell, Unleased};
+use crate::cells::share::{ShareCell, ShareCounter};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
@@ -26,7 +26,7 @@ pub(crate) struct Permits(Vec<(AccountId, ShareCell)>);
 
 impl Permits {
     /// The permits that a successful `charge` took.
-    pub(crate) fn taken_by(principal: &Principal, charge: &Charge) -> Self {
+    pub(crate) fn taken_by(principal: &CachedPrincipal, charge: &Charge) -> Self {
         let held = principal
             .limits
             .charged(charge)
@@ -47,7 +47,7 @@ impl Permits {
     pub(crate) fn release(self) -> Vec<AccountId> {
         let mut awaited = Vec::new();
         for (account, cell) in self.0 {
-            if let Shared::Permits(permits) = cell.units() {
+            if let ShareCounter::Permits(permits) = cell.units() {
                 permits.release(PERMITS);
             }
             awaited.extend(cell.is_awaited().then_some(account));
@@ -72,7 +72,7 @@ pub(crate) struct Reserved {
 /// An admitted request with what it costs unless its response says otherwise.
 #[derive(Clone)]
 pub(crate) struct Priced {
-    pub(crate) principal: Arc<Principal>,
+    pub(crate) principal: Arc<CachedPrincipal>,
     /// The hash of the credential that was presented.
     pub(crate) credential: super::credential::Hash,
     pub(crate) route: Option<Arc<Route>>,
@@ -124,7 +124,7 @@ fn less(charge: Charge, part: &Charge) -> Charge {
 }
 
 impl Reserved {
-    /// What a successful charge of `taken` under [`Policy::Reserve`](super::Policy::Reserve) holds.
+    /// What a successful charge of `taken` under [`Policy::Reserve`](super::ChargePolicy::Reserve) holds.
     /// `paid` also includes the rates whose issuers supplied the units.
     pub(crate) fn new(priced: Priced, taken: &Charge, paid: (Charge, Mono)) -> Self {
         for (_, pace, cell) in priced.principal.limits.rates_among(paid.0.limits) {

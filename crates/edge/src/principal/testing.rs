@@ -1,6 +1,6 @@
 //! Callers for unit tests.
 
-use super::{Charge, Parts, Plans, Principal};
+use super::{CachedPrincipal, Charge, Parts, Plans};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tollgate_core::model::account::{AccountId, Environment, Name};
@@ -53,14 +53,14 @@ pub(crate) fn limited(limits: &str, day: &str) -> PrincipalInfo {
 }
 
 /// A principal with new, empty cells.
-pub(crate) fn principal(info: &PrincipalInfo) -> (Arc<Principal>, Parts) {
+pub(crate) fn principal(info: &PrincipalInfo) -> (Arc<CachedPrincipal>, Parts) {
     let caller = Plans::default().caller(info);
     let parts = Parts::gather(&caller, &BTreeMap::new(), &[]);
-    (Principal::new(caller, &parts, None), parts)
+    (CachedPrincipal::new(caller, &parts, None), parts)
 }
 
 /// A charge with this cost on every meter.
-pub(crate) fn priced(principal: &Principal, cost: u64) -> Charge {
+pub(crate) fn priced(principal: &CachedPrincipal, cost: u64) -> Charge {
     let tariff = &principal.limits.plan().tariff;
     let costs: Vec<_> = tariff.meters().iter().map(|m| (m.as_str(), cost)).collect();
     let needs = Needs {

@@ -2,7 +2,7 @@
 //!
 //! It is locked, because two processes with one journal would be two edges with one identity.
 
-use crate::driver::journal::{Disk, Journal, JournalError};
+use crate::driver::journal::{Journal, JournalDisk, JournalError};
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ impl Journal<JournalFile> {
     }
 }
 
-impl Disk for JournalFile {
+impl JournalDisk for JournalFile {
     fn path(&self) -> &Path {
         &self.path
     }

@@ -5,7 +5,7 @@
 //! the driver queues. [`run_links`] starts and stops the links as the members change.
 
 use crate::api::config::NodeConfig;
-use crate::driver::{Addresses, Arrival, LinkEvent, hello};
+use crate::driver::{Arrival, LinkEvent, NodeAddresses, hello};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -79,7 +79,7 @@ impl Outbox {
 }
 
 /// An event for the driver. A new connection brings its queues along.
-pub(super) type Event = (LinkEvent, Option<Box<Outbox>>);
+pub(super) type TaskEvent = (LinkEvent, Option<Box<Outbox>>);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -100,8 +100,8 @@ enum LinkError {
 pub(super) async fn run_links(
     cluster: Name,
     endpoint: Endpoint,
-    mut wanted: watch::Receiver<Addresses>,
-    events: mpsc::Sender<Event>,
+    mut wanted: watch::Receiver<NodeAddresses>,
+    events: mpsc::Sender<TaskEvent>,
 ) {
     let mut tasks = JoinSet::new();
     let mut running: BTreeMap<NodeId, (String, AbortHandle)> = BTreeMap::new();
@@ -140,7 +140,7 @@ struct Link {
     cluster: Name,
     config: NodeConfig,
     dialer: Dialer,
-    events: mpsc::Sender<Event>,
+    events: mpsc::Sender<TaskEvent>,
 }
 
 impl Link {

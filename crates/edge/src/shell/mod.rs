@@ -18,9 +18,9 @@ pub(crate) use tokio::runtime::Handle as Runtime;
 use crate::api::status::Left;
 use crate::base::clock;
 use crate::driver::journal::{Journal, JournalError};
-use crate::driver::{Addresses, Driver, LinkEvent, LinkOutput, Output};
+use crate::driver::{Driver, LinkEvent, LinkOutput, NodeAddresses, Output};
 use futures_channel::oneshot;
-use link::{Event, Outbox};
+use link::{Outbox, TaskEvent};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -36,9 +36,9 @@ const BATCH: usize = 512;
 pub(crate) struct Shell {
     driver: Driver,
     inbox: Inbox,
-    events: mpsc::Receiver<Event>,
+    events: mpsc::Receiver<TaskEvent>,
     /// The nodes that links are kept to.
-    dialed: watch::Sender<Addresses>,
+    dialed: watch::Sender<NodeAddresses>,
     outboxes: BTreeMap<NodeId, Box<Outbox>>,
     /// The journal, unless there is none or it is being written.
     journal: Option<Journal<JournalFile>>,
@@ -48,7 +48,7 @@ pub(crate) struct Shell {
 impl Shell {
     fn new(
         driver: Driver,
-        events: mpsc::Receiver<Event>,
+        events: mpsc::Receiver<TaskEvent>,
         journal: Option<Journal<JournalFile>>,
     ) -> (Self, Mailbox) {
         let (mailbox, inbox) = Mailbox::new(driver.status(clock::now()));
@@ -133,10 +133,10 @@ impl Shell {
         }
     }
 
-    fn take_event(&mut self, (event, outbox): Event) {
+    fn take_event(&mut self, (event, outbox): TaskEvent) {
         match (&event, outbox) {
             (LinkEvent::Up(arrival), Some(outbox)) => {
-                _ = self.outboxes.insert(arrival.node, outbox)
+                _ = self.outboxes.insert(arrival.node, outbox);
             }
             (LinkEvent::Down(node, _), _) => _ = self.outboxes.remove(node),
             _ => {}

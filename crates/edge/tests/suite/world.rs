@@ -680,7 +680,7 @@ impl State {
                 let node = &self.nodes[&id];
                 match output {
                     IssuerOutput::Propose(position) => {
-                        self.propose(id, Command::Position(position))
+                        self.propose(id, Command::Position(position));
                     }
                     IssuerOutput::Answer(answer) => {
                         node.send(answer.boot, Class::Lease, NodeMessage::Lease(answer));

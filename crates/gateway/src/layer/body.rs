@@ -93,7 +93,7 @@ impl<B: Body<Data = Bytes>> Body for GuardedBody<B> {
                 #[cfg(feature = "tonic")]
                 BodyEnding::GrpcStatus => return Poll::Ready(Some(Ok(grpc_trailers(reason)))),
                 BodyEnding::Error(failing) => {
-                    this.inner.set(failing(reason).map(Response::into_body))
+                    this.inner.set(failing(reason).map(Response::into_body));
                 }
             }
         }

@@ -192,7 +192,7 @@ impl HashingReader<'_> {
             match (kind[0], <[u8; 8]>::try_from(key.as_slice())) {
                 (KIND_STATE, _) => each(SnapshotPart::State(&key, &content))?,
                 (KIND_AUDIT, Ok(key)) => {
-                    each(SnapshotPart::Audit(u64::from_be_bytes(key), &content))?
+                    each(SnapshotPart::Audit(u64::from_be_bytes(key), &content))?;
                 }
                 (kind, _) => {
                     return Err(self

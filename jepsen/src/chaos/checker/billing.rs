@@ -155,7 +155,7 @@ pub(super) fn ledger_is_within_limits(run: &Run<'_>, books: &Books, it: &mut Pro
             match row.limit.or(former).map(|limit| limit + beyond) {
                 Some(limit) if taken <= limit => {}
                 Some(limit) => {
-                    it.violate(None, format!("{name} has issued {taken} of {limit} units"))
+                    it.violate(None, format!("{name} has issued {taken} of {limit} units"));
                 }
                 None => it.violate(None, format!("{name} has no limit")),
             }

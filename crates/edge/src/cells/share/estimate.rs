@@ -6,7 +6,7 @@
 //!
 //! The copy is behind a lock, which an allowed check never takes.
 
-use super::{ShareCell, Shared};
+use super::{ShareCell, ShareCounter};
 use crate::base::clock;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
@@ -187,7 +187,7 @@ impl ShareCell {
         let (contacts, now_ns) = (self.contacts.table(), clock::nanos());
         // No share has that many units, so these attempts take nothing.
         let (is_void, cap, contact) = match &self.units {
-            Shared::Rate(cell) => {
+            ShareCounter::Rate(cell) => {
                 let (taken, seen) = (
                     cell.try_take(contacts, now_ns, Units::MAX),
                     cell.read(now_ns),
@@ -198,7 +198,7 @@ impl ShareCell {
                     seen.contact,
                 )
             }
-            Shared::Permits(cell) => {
+            ShareCounter::Permits(cell) => {
                 let (taken, seen) = (cell.try_take(contacts, now_ns, Units::MAX), cell.read());
                 (
                     matches!(taken, Err(PermitShort::Void)),
@@ -228,25 +228,25 @@ impl ShareCell {
     /// What this edge tells the issuer: the units in the share of a rate, or the permits in use.
     pub(crate) fn own_units(&self) -> Units {
         match &self.units {
-            Shared::Rate(cell) => cell.read(clock::nanos()).level,
-            Shared::Permits(cell) => cell.read().in_use,
+            ShareCounter::Rate(cell) => cell.read(clock::nanos()).level,
+            ShareCounter::Permits(cell) => cell.read().in_use,
         }
     }
 
     /// True if this edge has used a part of the limit that is not available again yet.
     pub(crate) fn is_in_use(&self) -> bool {
         match &self.units {
-            Shared::Rate(cell) => {
+            ShareCounter::Rate(cell) => {
                 let seen = cell.read(clock::nanos());
                 seen.level < seen.cap
             }
-            Shared::Permits(cell) => cell.read().in_use > 0,
+            ShareCounter::Permits(cell) => cell.read().in_use > 0,
         }
     }
 
     /// True if the number of permits in use has changed since this was last called.
     pub(crate) fn take_permits_changed(&self) -> bool {
-        let Shared::Permits(cell) = &self.units else {
+        let ShareCounter::Permits(cell) = &self.units else {
             return false;
         };
         let in_use = cell.read().in_use;

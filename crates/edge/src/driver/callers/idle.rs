@@ -8,7 +8,7 @@
 use super::registry::Origin;
 use super::{Callers, Context};
 use crate::driver::{DriverReply, Wake};
-use crate::principal::credential::{Hash, Presented, TakeHash};
+use crate::principal::credential::{Hash, PresentedCredential, TakeHash};
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
 use std::sync::Arc;
@@ -282,7 +282,7 @@ impl Callers {
         &mut self,
         cx: &mut Context<'_>,
         hash: Hash,
-        presented: &Presented,
+        presented: &PresentedCredential,
         wake: Option<Wake>,
     ) {
         if self.reactivate(cx, hash, presented) {
@@ -295,7 +295,7 @@ impl Callers {
         &mut self,
         cx: &mut Context<'_>,
         hash: Hash,
-        presented: &Presented,
+        presented: &PresentedCredential,
     ) -> bool {
         let time = cx.catalog.ledger_time(cx.now);
         let Some((info, terms)) = self.idle.take(hash, time) else {

@@ -163,7 +163,7 @@ impl Callers {
                 // What a check needs depends on its user or address, so it must try again first.
                 true => self.replies.push(wake, DriverReply::LookAgain),
                 false => {
-                    (cx.leases).want_after_lookup(cx.now, caller.prefetched(cost), wake, lease)
+                    (cx.leases).want_after_lookup(cx.now, caller.prefetched(cost), wake, lease);
                 }
             }
         }
@@ -185,13 +185,13 @@ mod tests {
     fn a_guess_counts_once_even_if_its_answer_comes_after_it_was_abandoned() {
         use crate::cache::source_limiter::Source;
         use crate::driver::Asker;
-        use crate::principal::credential::Presented;
+        use crate::principal::credential::PresentedCredential;
 
         let (asked_at, late) = (Mono(1000), Mono(60_000));
         let mut driver = driver(asked_at, 600_000);
         let asker = Asker {
             hash: driver.cache.hash("wrong"),
-            presented: Presented {
+            presented: PresentedCredential {
                 key: Name::new("wrong").unwrap(),
                 environment: None,
                 secret_sha256: [1; 32],

@@ -30,7 +30,7 @@ use crate::base::planted;
 use crate::cache::touched::Group;
 use crate::cache::{DENIALS_MAX, Denial, PRINCIPALS_MAX, PrincipalCache};
 use crate::principal::credential::Hash;
-use crate::principal::{Caller, CompiledPlan, Parts, Plans, Principal};
+use crate::principal::{CachedPrincipal, Caller, CompiledPlan, Parts, Plans};
 use guesses::HeldLookups;
 use idle::IdleCache;
 use registry::Origin;
@@ -120,7 +120,7 @@ impl Callers {
             }
         });
         cx.rates.open(cx.now, &parts.shares);
-        let principal = Principal::new(caller.clone(), &parts, None);
+        let principal = CachedPrincipal::new(caller.clone(), &parts, None);
         let ends_at = principal.ends_at;
         // Update the cache first, so that no later check can find the usage cells that are retired.
         self.cache.admit(hash, principal);

@@ -12,7 +12,7 @@
 use super::windows::Prepared;
 use crate::cache::counts::{Counts, Quiet};
 use crate::cache::touched::Group;
-use crate::principal::credential::{Hash, Presented};
+use crate::principal::credential::{Hash, PresentedCredential};
 use crate::principal::{Caller, MeterCell};
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ const LOOKS_MAX: usize = 64;
 #[derive(Clone)]
 pub(super) enum Origin {
     /// A node resolved this credential.
-    Presented(Presented),
+    Presented(PresentedCredential),
     /// It is a user or an address of a credential.
     Within {
         /// The hash of the credential.
@@ -51,7 +51,7 @@ struct Metered {
     reported: Units,
 }
 
-struct Record {
+struct CallerRecord {
     caller: Arc<Caller>,
     origin: Origin,
     meters: Vec<Metered>,
@@ -78,7 +78,7 @@ struct Retired {
 /// The records of all principals in the cache, with their indexes.
 #[derive(Default)]
 pub(in crate::driver) struct Registry {
-    records: BTreeMap<Hash, Record>,
+    records: BTreeMap<Hash, CallerRecord>,
     /// The resolved credentials, by customer.
     by_customer: BTreeSet<(Name, Hash)>,
     /// The eviction queue of credentials.
@@ -152,7 +152,7 @@ impl Registry {
         })
     }
 
-    pub(super) fn presented(&self, hash: Hash) -> Option<&Presented> {
+    pub(super) fn presented(&self, hash: Hash) -> Option<&PresentedCredential> {
         match self.origin(hash)? {
             Origin::Presented(presented) => Some(presented),
             Origin::Within { .. } => None,
@@ -198,7 +198,7 @@ impl Registry {
         }
         self.records.insert(
             hash,
-            Record {
+            CallerRecord {
                 caller,
                 origin,
                 meters,
@@ -287,7 +287,7 @@ impl Registry {
         !self.to_follow.is_empty()
     }
 
-    fn take_out(&mut self, hash: Hash) -> Option<Record> {
+    fn take_out(&mut self, hash: Hash) -> Option<CallerRecord> {
         self.changes = self.changes.wrapping_add(1);
         let mut record = self.records.remove(&hash)?;
         self.changed.push((hash, record.caller.clone()));

@@ -7,7 +7,7 @@
 use crate::cache::source_limiter::{OpenLookup, Source};
 use crate::driver::Wake;
 use crate::driver::links::Links;
-use crate::principal::credential::{Hash, Presented};
+use crate::principal::credential::{Hash, PresentedCredential};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tollgate_core::base::ids::{Boot, LeaseNo, NodeId, Slot, Units};
 use tollgate_core::base::time::Mono;
@@ -34,7 +34,7 @@ const FIRST_WANT: Units = 4;
 /// A credential that is being resolved.
 pub(super) struct Pending {
     pub(super) hash: Hash,
-    pub(super) presented: Presented,
+    pub(super) presented: PresentedCredential,
     pub(super) lease_no: LeaseNo,
     /// Checks that wait, with their costs.
     pub(super) waiting: Vec<(Wake, Units)>,
@@ -68,7 +68,7 @@ pub(super) struct Resolves {
 /// A check whose credential has to be resolved.
 pub(crate) struct Asker {
     pub(crate) hash: Hash,
-    pub(crate) presented: Presented,
+    pub(crate) presented: PresentedCredential,
     pub(crate) cost: Units,
     pub(crate) wake: Option<Wake>,
     pub(crate) source: Source,
@@ -123,7 +123,7 @@ impl Resolves {
     fn open(
         &mut self,
         now: Mono,
-        (hash, presented, need): (Hash, Presented, Units),
+        (hash, presented, need): (Hash, PresentedCredential, Units),
         lease_no: LeaseNo,
         waiting: Vec<(Wake, Units)>,
         guess: Option<OpenLookup>,
@@ -157,7 +157,7 @@ impl Resolves {
     pub(super) fn open_refreshes(
         &mut self,
         now: Mono,
-        presented: impl Fn(Hash) -> Option<Presented>,
+        presented: impl Fn(Hash) -> Option<PresentedCredential>,
         mut draw: impl FnMut() -> LeaseNo,
     ) {
         while self.refreshing < REFRESHES_MAX {

@@ -172,7 +172,7 @@ mod tests {
                 panic!("{user} stands apart already")
             };
             driver.with_callers(NOW, |it, cx| {
-                it.add_subject(cx, hash, (of, Named::new(request.user, None)), 1, None)
+                it.add_subject(cx, hash, (of, Named::new(request.user, None)), 1, None);
             });
             if number % 100 == 0 {
                 driver.let_go(NOW);
@@ -193,7 +193,7 @@ mod tests {
         let request = CheckRequest::new("k1").by_user("anna");
         let hash = driver.cache.missing_subject(NOW, &request.into()).unwrap();
         driver.with_callers(NOW, |it, cx| {
-            it.add_subject(cx, hash, (of, Named::new(request.user, None)), 0, None)
+            it.add_subject(cx, hash, (of, Named::new(request.user, None)), 0, None);
         });
         for (minutes, is_silent) in [(1, true), (2, true), (3, false)] {
             driver.cache.set_silent(Slot::of("acme"), is_silent);
@@ -220,7 +220,7 @@ mod tests {
                 panic!("{user} stands apart already")
             };
             driver.with_callers(alone, |it, cx| {
-                it.add_subject(cx, hash, (of, Named::new(request.user, None)), 0, None)
+                it.add_subject(cx, hash, (of, Named::new(request.user, None)), 0, None);
             });
             admitted += u64::from(passes_offline(&driver, alone, &request));
             if number % 100 == 0 {
@@ -265,7 +265,7 @@ mod tests {
             .missing_subject(alone, &request.into())
             .unwrap();
         driver.with_callers(alone, |it, cx| {
-            it.add_subject(cx, hash, (of, Named::new(request.user, None)), 0, None)
+            it.add_subject(cx, hash, (of, Named::new(request.user, None)), 0, None);
         });
         assert!(
             passes_offline(&driver, alone, &request),
@@ -292,7 +292,7 @@ mod tests {
                 panic!("{user} stands apart already")
             };
             driver.with_callers(NOW, |it, cx| {
-                it.add_subject(cx, hash, (of, Named::new(request.user, None)), 1, None)
+                it.add_subject(cx, hash, (of, Named::new(request.user, None)), 1, None);
             });
             if number % 100 == 0 {
                 deposit(&driver, SHARED);

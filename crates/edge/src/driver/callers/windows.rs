@@ -11,7 +11,7 @@ use super::{Callers, Context};
 use crate::api::Reason;
 use crate::driver::{DriverReply, Wake};
 use crate::principal::credential::Hash;
-use crate::principal::{Caller, Parts, Principal};
+use crate::principal::{CachedPrincipal, Caller, Parts};
 
 use std::sync::Arc;
 use tollgate_core::base::time::LedgerTime;
@@ -100,8 +100,8 @@ impl Callers {
                 cx.leases.open_next(before, next, start);
             }
         }
-        let following = Principal::new(next.clone(), &parts, None);
-        let principal = Principal::new(caller.clone(), &same, Some(following));
+        let following = CachedPrincipal::new(next.clone(), &parts, None);
+        let principal = CachedPrincipal::new(caller.clone(), &same, Some(following));
         self.cache.admit(hash, principal);
 
         self.registry.set_next(
@@ -264,7 +264,7 @@ mod tests {
         driver.catalog.hear_time(now, TODAY);
         let caller = driver.add(now, hash, &today);
         driver.with_callers(now, |it, cx| {
-            it.prepare(cx, hash, &caller, (TODAY, today.ends_at()))
+            it.prepare(cx, hash, &caller, (TODAY, today.ends_at()));
         });
 
         let tomorrow = today.at(today.ends_at());

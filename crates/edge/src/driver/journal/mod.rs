@@ -5,7 +5,7 @@
 //! because it was never sent. Damage before that is an error, because something that was sent may
 //! be lost.
 //!
-//! This module has the format, and a [`Disk`] holds the bytes. `session.rs` and `reports.rs` of the
+//! This module has the format, and a [`JournalDisk`] holds the bytes. `session.rs` and `reports.rs` of the
 //! driver decide what is written when.
 
 mod kept;
@@ -16,7 +16,7 @@ pub use kept::Kept;
 #[cfg(test)]
 pub(crate) use kept::LINES_PER_PART;
 pub(crate) use kept::entries_of;
-pub(crate) use queue::{Step, Ticket, WriteQueue};
+pub(crate) use queue::{Ticket, WriteQueue, WriteStep};
 
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
@@ -171,7 +171,7 @@ pub enum JournalError {
 
 /// Where the bytes of a journal are. Every change must be durable before it returns.
 #[allow(clippy::missing_errors_doc, reason = "each fails if the disk does")]
-pub trait Disk {
+pub trait JournalDisk {
     /// The name of the journal in errors.
     fn path(&self) -> &Path;
     /// The bytes from the start, and their number.
@@ -197,7 +197,7 @@ pub struct Journal<D> {
     kept: Kept,
 }
 
-impl<D: Disk> Journal<D> {
+impl<D: JournalDisk> Journal<D> {
     /// Reads this edge's journal, or begins it if the disk is empty.
     pub(crate) fn load(disk: D, cluster: &Name, identity: &Name) -> Result<Self, JournalError> {
         let mut journal = Self {
@@ -232,12 +232,12 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Carries out a write that the driver has asked for.
-    pub(crate) fn write(&mut self, steps: Vec<Step>) -> Result<(), JournalError> {
+    pub(crate) fn write(&mut self, steps: Vec<WriteStep>) -> Result<(), JournalError> {
         let mut entries = Vec::new();
         for step in steps {
             match step {
-                Step::Append(entry) => entries.push(entry),
-                Step::PutAside => {
+                WriteStep::Append(entry) => entries.push(entry),
+                WriteStep::PutAside => {
                     self.append(&std::mem::take(&mut entries))?;
                     let aside = self.put_aside()?;
                     tracing::error!(

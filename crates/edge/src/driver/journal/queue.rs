@@ -6,13 +6,13 @@ use tollgate_core::base::ids::Seq;
 
 /// An operation on the journal.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum WriteStep {
     Append(JournalEntry),
     /// See [`Journal::put_aside`](super::Journal::put_aside).
     PutAside,
 }
 
-impl Step {
+impl WriteStep {
     /// The number of the report that this step writes, if it writes one.
     pub(crate) fn report(&self) -> Option<Seq> {
         match self {
@@ -32,7 +32,7 @@ pub(crate) struct Ticket(u64);
 #[derive(Default)]
 pub(crate) struct WriteQueue {
     is_kept: bool,
-    steps: Vec<Step>,
+    steps: Vec<WriteStep>,
     /// The numbers of steps that were queued, started and finished. After a failed write, nothing
     /// more is started or finished.
     queued: u64,
@@ -57,7 +57,7 @@ impl WriteQueue {
 
     /// Queues steps, and returns a ticket for [`WriteQueue::is_done`]. Without a journal they are done
     /// at once.
-    pub(crate) fn push(&mut self, steps: impl IntoIterator<Item = Step>) -> Ticket {
+    pub(crate) fn push(&mut self, steps: impl IntoIterator<Item = WriteStep>) -> Ticket {
         if self.is_kept {
             self.steps.extend(steps);
             self.queued = self.started + self.steps.len() as u64;
@@ -80,12 +80,12 @@ impl WriteQueue {
     }
 
     /// Returns what is queued, unless a write is under way.
-    pub(crate) fn poll(&mut self) -> Option<Vec<Step>> {
+    pub(crate) fn poll(&mut self) -> Option<Vec<WriteStep>> {
         if self.steps.is_empty() || self.started > self.done {
             return None;
         }
         self.started = self.queued;
-        self.last_report = self.steps.iter().rev().find_map(Step::report);
+        self.last_report = self.steps.iter().rev().find_map(WriteStep::report);
         Some(std::mem::take(&mut self.steps))
     }
 

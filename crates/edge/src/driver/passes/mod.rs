@@ -14,7 +14,7 @@ use super::leases::Leases;
 use super::rates::Rates;
 use super::reports::Reports;
 use crate::cache::PrincipalCache;
-use crate::cache::touched::{Group, Marks};
+use crate::cache::touched::{Group, TouchedBits};
 use crate::principal::Caller;
 use schedule::FlushSchedule;
 use std::collections::BTreeSet;
@@ -114,7 +114,7 @@ pub(super) struct Passes {
     began: Option<Mono>,
     /// The number of open accounts at the last full pass, and the sum of their free units.
     totals: (usize, Units),
-    marks: Marks,
+    marks: TouchedBits,
     /// The active accounts, or `None` if the last pass was full.
     active: Option<Active>,
     /// The counts of checks and of changes to the registry, and when something last changed.
@@ -135,7 +135,7 @@ impl Passes {
             schedule: FlushSchedule::new(journal_interval_ms),
             began: None,
             totals: (0, 0),
-            marks: Marks::default(),
+            marks: TouchedBits::default(),
             active: None,
             seen: (0, 0),
             changed_at: Mono(0),

@@ -1,4 +1,4 @@
-//! [`Seats`]: asks the nodes about the seats of users, and keeps the cache's answers current.
+//! [`SeatClaims`]: asks the nodes about the seats of users, and keeps the cache's answers current.
 //!
 //! A check without an answer asks here and waits. A check that uses an old answer has it renewed in
 //! the background. When a customer changes in the catalog, which a release also causes, all of its
@@ -13,7 +13,7 @@ use super::links::Links;
 use super::{DriverReply, Output, Wake};
 use crate::cache::seats::{SeatCache, SeatStatus, SeatView};
 use crate::principal::credential::Hash;
-use questions::{Question, SeatQuestions};
+use questions::{SeatQuestion, SeatQuestions};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tollgate_core::base::ids::{NodeId, Revision};
 use tollgate_core::base::tagged::Tagged;
@@ -49,7 +49,7 @@ struct Known {
 
 /// The answers in the cache, and the open questions.
 #[derive(Default)]
-pub(super) struct Seats {
+pub(super) struct SeatClaims {
     known: HashMap<Hash, Known>,
     by_customer: BTreeSet<(Name, Hash)>,
     /// The held seats and the other answers, each in the order in which they expire.
@@ -65,7 +65,7 @@ pub(super) struct Seats {
     replies: Replies,
 }
 
-impl Seats {
+impl SeatClaims {
     pub(super) fn is_empty(&self) -> bool {
         self.known.is_empty()
     }
@@ -143,7 +143,7 @@ impl Seats {
         &mut self,
         cache: &SeatCache,
         now: Mono,
-        question: Question,
+        question: SeatQuestion,
         (answer, index): (&SeatAnswer, u64),
     ) {
         let (hash, after) = (question.seating.hash, |ms| question.since.plus_ms(ms));

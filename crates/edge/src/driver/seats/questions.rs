@@ -27,7 +27,7 @@ pub(crate) struct Seating {
 }
 
 /// An open question.
-pub(super) struct Question {
+pub(super) struct SeatQuestion {
     pub(super) seating: Seating,
     /// When it was first asked. The times in an answer count from here, whichever copy was answered.
     pub(super) since: Mono,
@@ -50,7 +50,7 @@ pub(super) struct Due {
 #[derive(Default)]
 pub(super) struct SeatQuestions {
     last_number: u64,
-    open: BTreeMap<u64, Question>,
+    open: BTreeMap<u64, SeatQuestion>,
     numbers: BTreeMap<Hash, u64>,
     schedule: BTreeSet<(Mono, u64)>,
     /// The number of waiting checks.
@@ -97,7 +97,7 @@ impl SeatQuestions {
         let mut waiting = weaker.map(|weaker| weaker.waiting).unwrap_or_default();
         waiting.extend(wake);
         self.last_number += 1;
-        let question = Question {
+        let question = SeatQuestion {
             seating,
             since: now,
             waiting,
@@ -109,14 +109,14 @@ impl SeatQuestions {
         None
     }
 
-    fn insert(&mut self, number: u64, question: Question) {
+    fn insert(&mut self, number: u64, question: SeatQuestion) {
         self.waiting += question.waiting.len();
         self.numbers.insert(question.seating.hash, number);
         self.schedule.insert((question.send_at, number));
         self.open.insert(number, question);
     }
 
-    pub(super) fn close(&mut self, number: u64) -> Option<Question> {
+    pub(super) fn close(&mut self, number: u64) -> Option<SeatQuestion> {
         let question = self.open.remove(&number)?;
         self.waiting -= question.waiting.len();
         self.numbers.remove(&question.seating.hash);

@@ -91,7 +91,7 @@ impl<'de> Visitor<'de> for CatalogVisitor<'_> {
                 "license" => map.next_value_seed(ListVisitor(add, |it| &mut it.license))?,
                 "key" => map.next_value_seed(ListVisitor(add, |it| &mut it.key))?,
                 "oauth_client" => {
-                    map.next_value_seed(ListVisitor(add, |it| &mut it.oauth_client))?
+                    map.next_value_seed(ListVisitor(add, |it| &mut it.oauth_client))?;
                 }
                 "signing_key" => map.next_value_seed(ListVisitor(add, |it| &mut it.signing_key))?,
                 "identity_provider" => file.identity_provider = map.next_value()?,
