@@ -233,7 +233,8 @@ impl World {
         edge: usize,
         check: &Check,
         Decided(decision, holds): Decided,
-        (before, grants): (&[(AccountId, Units)], &[(Boot, AskNo)]),
+        before: &[(AccountId, Units)],
+        grants: &[(Boot, AskNo)],
         read_at: u64,
     ) {
         let reason = decision.reason();

@@ -389,7 +389,7 @@ impl World {
                 if let Some(task) = (index < tasks.len()).then(|| tasks.remove(index))
                     && let Some((check, decided)) = task.check.zip(decided)
                 {
-                    self.judge(number, &check, decided, (&before, &task.grants), read_at);
+                    self.judge(number, &check, decided, &before, &task.grants, read_at);
                 }
             }
         }

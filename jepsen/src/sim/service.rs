@@ -263,7 +263,7 @@ impl World {
                 self.answer_with_divider(number, id, |divider, now, view| {
                     let answer = divider.handle_estimates(now, view, &asks);
                     answer.map(|answer| NodeMessage::Estimates(Tagged(answer)))
-                })
+                });
             }
             EdgeMessage::Hello(_) | EdgeMessage::Traffic(_) | EdgeMessage::ManyNetworks(_) => {}
         }

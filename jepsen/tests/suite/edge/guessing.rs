@@ -142,7 +142,7 @@ fn tokens_draw_on_the_same_budget_and_valid_ones_wait_for_their_turn() {
                 guesses
                     .into_iter()
                     .filter(|_| !is_valid)
-                    .for_each(|it| it.wrong())
+                    .for_each(|it| it.wrong());
             });
         }
         assert_eq!(verified, expected);
