@@ -58,10 +58,10 @@ impl GracefulClose {
         }
     }
 
-    /// True once a node was asked to close the session. All units were returned and all usage was
-    /// settled before that.
-    pub(super) fn has_asked(&self) -> bool {
-        self.has_asked
+    /// True if the session may end. `is_returned` says whether all units are back and all reports are
+    /// settled now. Both held when a node was asked to close the session, whatever was sent since.
+    pub(super) fn has_nothing_left(&self, is_returned: bool) -> bool {
+        self.has_asked || (self.handed_in && is_returned)
     }
 
     /// Handles the answer to the request to close the session.

@@ -490,9 +490,12 @@ impl Driver {
         if self.session.boot().is_none() {
             return;
         }
+        let is_returned = self.leases.is_returned() && self.reports.is_settled();
         match &mut self.closing {
             // The session was closed as requested, and only the answer is missing.
-            Some(closing) if closing.has_asked() => closing.note_closed(&mut self.reports),
+            Some(closing) if closing.has_nothing_left(is_returned) => {
+                closing.note_closed(&mut self.reports)
+            }
             _ => self.session.handle_fenced(&self.reports),
         }
     }
