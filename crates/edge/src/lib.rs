@@ -20,6 +20,10 @@ mod api;
 mod base;
 mod cache;
 mod cells;
+#[cfg_attr(
+    not(feature = "simulation"),
+    expect(unreachable_pub, reason = "only the simulation exports its types")
+)]
 mod driver;
 mod handle;
 mod principal;

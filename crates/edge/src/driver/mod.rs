@@ -494,7 +494,7 @@ impl Driver {
         match &mut self.closing {
             // The session was closed as requested, and only the answer is missing.
             Some(closing) if closing.has_nothing_left(is_returned) => {
-                closing.note_closed(&mut self.reports)
+                closing.note_closed(&mut self.reports);
             }
             _ => self.session.handle_fenced(&self.reports),
         }
