@@ -115,7 +115,8 @@ static_resources:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
           explicit_http_config:
             http2_protocol_options: {}
-      # A settlement goes to the edge that holds the reservation. Checks go to the edges in turn.
+      # Checks go to the edges in turn. A settlement goes to the edge that holds the reservation, if that
+      # is listed below. Any other edge passes it on.
       load_balancing_policy:
         policies:
           - typed_extension_config:

@@ -5,6 +5,9 @@ import traceback
 
 import pytest
 from conftest import DEADLINE
+from starlette.applications import Starlette
+from starlette.responses import JSONResponse
+from starlette.routing import Route
 
 from tollgate_client import Client, EdgeError, EdgeUnreachable
 
@@ -40,6 +43,41 @@ def test_every_endpoint(edge):
     asyncio.run(story())
 
 
+def test_only_a_call_that_the_edge_asks_for_is_repeated(serve):
+    keys, problems = [], []
+
+    async def answer(request):
+        keys.append(request.headers.get("idempotency-key"))
+        if not problems:
+            return JSONResponse({"allowed": True})
+        problem = {"type": f"/problems/{problems.pop()}"}
+        return JSONResponse(problem, 503, {"retry-after": "0"}, "application/problem+json")
+
+    url = "http://" + serve(Starlette(routes=[Route("/v1/{endpoint}", answer, methods=["POST"])]))
+
+    def attempts(call, problem, repeat_for=DEADLINE):
+        """The key of each attempt of a call that the edge refuses twice, and whether the call succeeded."""
+
+        async def run():
+            async with Client(url, timeout=DEADLINE, repeat_for=repeat_for) as client:
+                await call(client)
+
+        keys[:], problems[:] = [], [problem] * 2
+        try:
+            asyncio.run(run())
+        except EdgeError:
+            return list(keys), False
+        return list(keys), True
+
+    unreachable = "reservation-unreachable"
+    assert attempts(lambda client: client.settle("r"), unreachable) == ([None] * 3, True)
+    assert attempts(lambda client: client.release("r"), unreachable) == ([None] * 3, True)
+    first, second = (attempts(lambda client: client.extend("r", ttl_ms=1), unreachable)[0] for _ in range(2))
+    assert first == [first[0]] * 3 and first[0] not in (None, second[0])
+    assert attempts(lambda client: client.settle("r"), unreachable, repeat_for=0) == ([None], False)
+    assert attempts(lambda client: client.settle("r"), "busy") == ([None], False)
+
+
 def test_an_outage_is_an_error_without_the_key(edge, dead_edge):
     async def check():
         async with Client(dead_edge, timeout=0.05) as client:
@@ -56,3 +94,5 @@ def test_bad_settings_are_named():
         Client("edge:8081")
     with pytest.raises(ValueError, match="`timeout`"):
         Client("http://127.0.0.1", timeout=0)
+    with pytest.raises(ValueError, match="`repeat_for`"):
+        Client("http://127.0.0.1", repeat_for=-1)

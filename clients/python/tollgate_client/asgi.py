@@ -105,7 +105,7 @@ class TollgateMiddleware:
     async def _settle(self, caller: Caller) -> None:
         if caller.reservation is None:
             return
-        # A request that was cancelled must be settled too. The client's timeout still applies.
+        # A request that was cancelled must be settled too. The client's time limits still apply.
         with anyio.CancelScope(shield=True):
             try:
                 await self._client.settle(caller.reservation, caller.usage)

@@ -1,7 +1,8 @@
-"""The client of one edge's HTTP API."""
+"""The client of the edges' HTTP API."""
 
 import math
 import re
+import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, Self, Unpack, cast
 
@@ -11,6 +12,8 @@ import httpx
 from .messages import CheckFields, Decision, Entitlements, Extended, RequestFields, Reserved, ReserveFields, Settled
 
 PROBLEM_JSON = "application/problem+json"
+# The problems after which a call is safe to repeat, and may then succeed.
+_REPEATED = ("/problems/reservation-unreachable",)
 
 
 class TollgateError(Exception):
@@ -47,13 +50,19 @@ def _json(response: httpx.Response) -> dict[str, Any]:
 
 
 class Client:
-    """Calls the edge at `url`. A call takes at most `timeout` seconds, and is never repeated."""
+    """Calls the edge at `url`, which may be a load balancer. An attempt takes at most `timeout` seconds.
 
-    def __init__(self, url: str, *, timeout: float = 5.0) -> None:
+    A call is repeated only if the edge asks for that and it cannot count twice, for up to `repeat_for` seconds.
+    """
+
+    def __init__(self, url: str, *, timeout: float = 5.0, repeat_for: float = 30.0) -> None:
         if not re.match(r"https?://[^/]", url):
             raise ValueError("`url` must be an http or https URL, such as http://127.0.0.1:8081.")
         if not 0 < timeout < math.inf:
             raise ValueError("`timeout` must be a positive number of seconds.")
+        if not 0 <= repeat_for < math.inf:
+            raise ValueError("`repeat_for` must be a number of seconds, or 0.")
+        self._repeat_for = repeat_for
         self._url = url.rstrip("/")
         self._timeout = timeout
         # A proxy that the environment names would see every key. A limit on connections would make
@@ -70,22 +79,24 @@ class Client:
         return cast(Decision, await self._call("/v1/report", fields))
 
     async def reserve(self, **fields: Unpack[ReserveFields]) -> Reserved:
-        """Holds units until `settle` or `release` is called at the same edge."""
+        """Holds units until `settle` or `release` is called, at any edge."""
         return cast(Reserved, await self._call("/v1/reserve", fields))
 
     async def extend(
         self, reservation: str, *, ttl_ms: int | None = None, costs: dict[str, int] | None = None
     ) -> Extended:
         """Gives a reservation more time, more units, or both."""
-        return cast(Extended, await self._call("/v1/extend", dict(reservation=reservation, ttl_ms=ttl_ms, costs=costs)))
+        body = dict(reservation=reservation, ttl_ms=ttl_ms, costs=costs)
+        return cast(Extended, await self._call_again("/v1/extend", body, str(uuid.uuid4())))
 
     async def settle(self, reservation: str, costs: dict[str, int] | None = None) -> Settled:
         """Charges the real costs. Meters that `costs` does not name count as they were reserved."""
-        return cast(Settled, await self._call("/v1/settle", dict(reservation=reservation, costs=costs or None)))
+        body = dict(reservation=reservation, costs=costs or None)
+        return cast(Settled, await self._call_again("/v1/settle", body))
 
     async def release(self, reservation: str) -> Settled:
         """Ends a reservation and charges nothing."""
-        return cast(Settled, await self._call("/v1/release", dict(reservation=reservation)))
+        return cast(Settled, await self._call_again("/v1/release", dict(reservation=reservation)))
 
     async def entitlements(self, credential: str, *, header: str = "authorization") -> Entitlements:
         """Shows what a key may do. `header` must be one of the edge's `credential_headers`."""
@@ -107,6 +118,21 @@ class Client:
 
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
+
+    async def _call_again(
+        self, path: str, body: Mapping[str, object], idempotency_key: str | None = None
+    ) -> dict[str, Any]:
+        headers = [] if idempotency_key is None else [(b"idempotency-key", idempotency_key.encode())]
+        deadline = anyio.current_time() + self._repeat_for
+        while True:
+            try:
+                return await self._call(path, body, headers)
+            except EdgeError as error:
+                asked = error.response.headers.get("retry-after", "")
+                pause = int(asked) if re.fullmatch(r"[0-9]{1,9}", asked) else 1
+                if error.problem.get("type") not in _REPEATED or anyio.current_time() + pause >= deadline:
+                    raise
+            await anyio.sleep(pause)
 
     async def _call(
         self, path: str, body: Mapping[str, object] | None, headers: Sequence[tuple[bytes, bytes]] = ()

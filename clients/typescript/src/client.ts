@@ -1,4 +1,4 @@
-// The client of one edge's HTTP API.
+// The client of the edges' HTTP API.
 
 import type * as api from './messages.js';
 
@@ -6,6 +6,9 @@ export const PROBLEM_JSON = 'application/problem+json';
 
 /** The longest delay that timers support. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+
+/** The problems after which a call is safe to repeat, and may then succeed. */
+const REPEATED: unknown[] = ['/problems/reservation-unreachable'];
 
 export type HeaderList = [name: string, value: string][];
 
@@ -51,18 +54,32 @@ function parse(reply: Reply): Record<string, unknown> {
   throw new EdgeUnreachable("The answer is not a JSON object. Check that the URL is an edge's.");
 }
 
-/** Calls the edge at `url`. A call takes at most `timeoutMs`, and is never repeated. No error contains a key. */
+/** The time limits of a client. */
+export interface ClientOptions {
+  timeoutMs?: number;
+  repeatForMs?: number;
+}
+
+/**
+ * Calls the edge at `url`, which may be a load balancer. An attempt takes at most `timeoutMs`. A call is repeated only
+ * if the edge asks for that and it cannot count twice, for up to `repeatForMs`. No error contains a key.
+ */
 export class Client {
   readonly #url: string;
   readonly #timeoutMs: number;
+  readonly #repeatForMs: number;
 
-  constructor(url: string, { timeoutMs = 5000 }: { timeoutMs?: number } = {}) {
+  constructor(url: string, { timeoutMs = 5000, repeatForMs = 30_000 }: ClientOptions = {}) {
     if (!/^https?:\/\/[^/]/.test(url)) {
       throw new TypeError('`url` must be an http or https URL, such as http://127.0.0.1:8081.');
     }
     if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > TIMEOUT_MS_MAX) {
       throw new TypeError(`\`timeoutMs\` must be a whole number from 1 to ${TIMEOUT_MS_MAX}.`);
     }
+    if (!Number.isInteger(repeatForMs) || repeatForMs < 0 || repeatForMs > TIMEOUT_MS_MAX) {
+      throw new TypeError(`\`repeatForMs\` must be a whole number from 0 to ${TIMEOUT_MS_MAX}.`);
+    }
+    this.#repeatForMs = repeatForMs;
     this.#url = new URL(url).href.replace(/\/$/, '');
     this.#timeoutMs = timeoutMs;
   }
@@ -77,24 +94,25 @@ export class Client {
     return this.#post('/v1/report', fields);
   }
 
-  /** Holds units until `settle` or `release` is called at the same edge. */
+  /** Holds units until `settle` or `release` is called, at any edge. */
   reserve(fields: api.ReserveFields): Promise<api.Reserved> {
     return this.#post('/v1/reserve', fields);
   }
 
   /** Gives a reservation more time, more units, or both. */
   extend(reservation: string, more: { ttl_ms?: number; costs?: api.Costs }): Promise<api.Extended> {
-    return this.#post('/v1/extend', { reservation, ...more });
+    // The key only has to differ from those of the reservation's other extensions. Node.js 18 has no global `crypto`.
+    return this.#postAgain('/v1/extend', { reservation, ...more }, `${Date.now()}-${Math.random()}`);
   }
 
   /** Charges the real costs. Meters that `costs` does not name count as they were reserved. */
   settle(reservation: string, costs: api.Costs = {}): Promise<api.Settled> {
-    return this.#post('/v1/settle', { reservation, costs: Object.keys(costs).length > 0 ? costs : undefined });
+    return this.#postAgain('/v1/settle', { reservation, costs: Object.keys(costs).length > 0 ? costs : undefined });
   }
 
   /** Ends a reservation and charges nothing. */
   release(reservation: string): Promise<api.Settled> {
-    return this.#post('/v1/release', { reservation });
+    return this.#postAgain('/v1/release', { reservation });
   }
 
   /** Shows what a key may do. `header` must be one of the edge's `credential_headers`. */
@@ -108,10 +126,26 @@ export class Client {
     return this.#send('/v1/auth', { headers });
   }
 
-  #post<T>(path: string, body: object): Promise<T> {
+  async #postAgain<T>(path: string, body: object, idempotencyKey?: string): Promise<T> {
+    const headers: Record<string, string> = idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey };
+    const deadline = performance.now() + this.#repeatForMs;
+    for (;;) {
+      try {
+        return await this.#post(path, body, headers);
+      } catch (error) {
+        if (!(error instanceof EdgeError && REPEATED.includes(error.problem.type))) throw error;
+        const asked = error.reply.headers.get('retry-after') ?? '';
+        const pauseMs = /^\d+$/.test(asked) ? Number(asked) * 1000 : 1000;
+        if (performance.now() + pauseMs >= deadline) throw error;
+        await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      }
+    }
+  }
+
+  #post<T>(path: string, body: object, headers: Record<string, string> = {}): Promise<T> {
     return this.#call(path, {
       method: 'POST',
-      headers: { 'content-type': 'application/json' },
+      headers: { 'content-type': 'application/json', ...headers },
       body: JSON.stringify(body),
     });
   }

@@ -119,7 +119,33 @@ test('the client reaches every endpoint', async () => {
   assert.deepEqual(released, { settled: 0, environment: 'live' });
 });
 
+test('only a call that the edge asks for is repeated', async (t) => {
+  let keys, problems;
+  const url = await serve(t, (request, response) => {
+    keys.push(request.headers['idempotency-key'] ?? null);
+    if (problems.length === 0) return response.end('{}');
+    response.writeHead(503, { 'content-type': 'application/problem+json', 'retry-after': '0' });
+    response.end(JSON.stringify({ type: `/problems/${problems.pop()}` }));
+  });
+  // Returns the key of each attempt of a call that the edge refuses twice, and whether the call succeeded.
+  const attempts = async (call, problem, repeatForMs = DEADLINE) => {
+    [keys, problems] = [[], [problem, problem]];
+    const result = await call(new Client(url, { timeoutMs: DEADLINE, repeatForMs })).catch((error) => error);
+    return [keys, !(result instanceof Error)];
+  };
+  const unreachable = 'reservation-unreachable';
+  assert.deepEqual(await attempts((client) => client.settle('r'), unreachable), [[null, null, null], true]);
+  assert.deepEqual(await attempts((client) => client.release('r'), unreachable), [[null, null, null], true]);
+  const extend = (client) => client.extend('r', { ttl_ms: 1 });
+  const [[first], [second]] = [await attempts(extend, unreachable), await attempts(extend, unreachable)];
+  assert.deepEqual(first, Array(3).fill(first[0]));
+  assert.ok(first[0] && first[0] !== second[0]);
+  assert.deepEqual(await attempts((client) => client.settle('r'), unreachable, 0), [[null], false]);
+  assert.deepEqual(await attempts((client) => client.settle('r'), 'busy'), [[null], false]);
+});
+
 test('bad settings are named', () => {
+  assert.throws(() => new Client(edge.url, { repeatForMs: -1 }), /`repeatForMs`/);
   assert.throws(() => new Client('edge:8081'), /`url`/);
   assert.throws(() => new Client(edge.url, { timeoutMs: 0 }), /`timeoutMs`/);
   assert.throws(() => tollgate({ client: new Watched(), fail: true }), /`fail`/);

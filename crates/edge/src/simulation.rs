@@ -210,6 +210,10 @@ impl SimulatedEdge {
                         (Ok(()), DriverReply::Granted(ask)) => EdgeAction::Granted(ask),
                         _ => continue,
                     },
+                    Output::Deliver(deliver) => {
+                        deliver();
+                        continue;
+                    }
                     Output::Write(steps) => {
                         let has_report = steps.iter().any(|step| step.report().is_some());
                         self.writing = steps;

@@ -51,19 +51,32 @@ pub(crate) fn unsupported(what: &str) -> Problem {
     Problem::new(status, "/problems/not-implemented", title, detail)
 }
 
-pub(crate) fn no_reservation(detail: String) -> Problem {
+pub(crate) fn no_reservation() -> Problem {
+    let detail = "No open reservation has this id. It was already settled or released, it has expired, \
+        or its edge has stopped. An edge or a cluster of release 0.2.0 knows it only at the edge that made it.";
     let kind = "/problems/no-such-reservation";
     Problem::new(StatusCode::NOT_FOUND, kind, "No such reservation", detail)
+}
+
+/// A 503 for a call about a reservation whose edge has not answered.
+pub(crate) fn reservation_unreachable() -> Problem {
+    let detail = "The edge that holds this reservation did not answer, so the call may or may not have \
+        taken effect. Repeat it, and give an extension the same Idempotency-Key each time.";
+    let kind = "/problems/reservation-unreachable";
+    try_again(kind, "Reservation unreachable", detail.to_owned())
+}
+
+fn try_again(kind: &'static str, title: &'static str, detail: String) -> Problem {
+    let mut problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, kind, title, detail);
+    problem.headers_mut().insert(header::RETRY_AFTER, 1.into());
+    problem
 }
 
 /// A 503 for an edge that is already handling `limit` of `what`, such as "checks".
 pub(crate) fn busy(limit: usize, what: &str) -> Problem {
     let detail =
         format!("This edge is already handling {limit} {what}. Retry soon, or use another edge.");
-    let kind = "/problems/busy";
-    let mut busy = Problem::new(StatusCode::SERVICE_UNAVAILABLE, kind, "Busy", detail);
-    busy.headers_mut().insert(header::RETRY_AFTER, 1.into());
-    busy
+    try_again("/problems/busy", "Busy", detail)
 }
 
 pub(crate) async fn no_such_path(uri: Uri) -> Problem {

@@ -241,6 +241,15 @@ impl World {
                 }
             }
             EdgeMessage::Seats(asks) => self.answer_seats(number, id, asks.0),
+            EdgeMessage::Relay(message) => {
+                let from = self.session_of(id).map(|(session, _)| session);
+                let ledger = &self.nodes[number].ledger;
+                if let Some((_, to, message)) =
+                    from.and_then(|it| ledger.route_relayed(it, message.0))
+                {
+                    self.send_to_boot(number, to, NodeMessage::Relay(Tagged(message)));
+                }
+            }
             _ if !is_current => {}
             EdgeMessage::Resolve(resolve) => self.resolve(number, id, &resolve),
             EdgeMessage::Lease(lease) => {

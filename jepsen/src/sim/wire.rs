@@ -54,9 +54,11 @@ impl Wire {
             Self::ToNode(id, E::Report(_) | E::DatedReport(..) | E::CloseSession { .. })
             | Self::ToEdge(id, N::Report(_) | N::Closed(_)) => (Stream::Report, Some(*id)),
             Self::ToNode(id, E::Resolve(_) | E::Lease(_) | E::Held(_) | E::Demand(_))
-            | Self::ToNode(id, E::Seats(_) | E::Estimates(_) | E::ManyNetworks(_))
+            | Self::ToNode(id, E::Seats(_) | E::Estimates(_) | E::ManyNetworks(_) | E::Relay(_))
             | Self::ToEdge(id, N::Resolve(_) | N::Lease(_) | N::Shares(_))
-            | Self::ToEdge(id, N::Seats(_) | N::Estimates(_)) => (Stream::Lease, Some(*id)),
+            | Self::ToEdge(id, N::Seats(_) | N::Estimates(_) | N::Relay(_)) => {
+                (Stream::Lease, Some(*id))
+            }
             Self::ToNode(id, _) | Self::ToEdge(id, _) | Self::Welcome(id, _) => {
                 (Stream::Control, Some(*id))
             }

@@ -17,6 +17,7 @@ use crate::model::share::Share;
 use crate::model::terms::CallerTerms;
 use crate::protocol::command::{ManyNetworks, Report, ReportReply};
 use crate::protocol::estimates::{EstimateAsks, Estimates};
+use crate::protocol::relay::Relayed;
 use crate::protocol::report_date::ReportDate;
 use crate::protocol::seats::{SeatAnswers, SeatAsks};
 use crate::protocol::traffic::CheckTotals;
@@ -360,6 +361,8 @@ pub enum EdgeMessage {
     DatedReport(Report, Tagged<ReportDate>),
     /// Counts of checks. They travel on the Control stream, get no answer, and need protocol 3.
     Traffic(Advisory<CheckTotals>),
+    /// A message for another edge, on the Lease stream. It needs protocol 4.
+    Relay(Tagged<Relayed>),
 }
 
 /// The ledger's reply to a report or to the closing of a session. It names the session, because the
@@ -443,6 +446,8 @@ pub enum NodeMessage {
     Credentials(Tagged<crate::model::identity::AcceptedCredentials>),
     /// Answers to `Estimates`.
     Estimates(Tagged<Estimates>),
+    /// A message from another edge, on the Lease stream. It needs protocol 4.
+    Relay(Tagged<Relayed>),
 }
 
 /// Some of the catalog's routes. A node sends all of them, in consecutive messages on the Control

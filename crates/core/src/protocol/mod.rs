@@ -17,6 +17,7 @@ pub mod item;
 pub mod losses;
 pub mod message;
 pub mod needs;
+pub mod relay;
 pub mod report_date;
 pub mod resources;
 pub mod seats;

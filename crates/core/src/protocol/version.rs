@@ -28,8 +28,11 @@ pub const EDGE_PROTOCOL_2: u16 = 2;
 /// The edge protocol whose reports say when the usage happened.
 pub const EDGE_PROTOCOL_3: u16 = 3;
 
+/// The edge protocol of release 0.3.0. Nodes pass calls on between edges.
+pub const EDGE_PROTOCOL_4: u16 = 4;
+
 /// The newest edge protocol that this build speaks.
-pub const EDGE_PROTOCOL: u16 = EDGE_PROTOCOL_3;
+pub const EDGE_PROTOCOL: u16 = EDGE_PROTOCOL_4;
 
 /// The lowest and the highest edge protocol of this build, as a `Hello` states them.
 pub const EDGE_PROTOCOLS: (u16, u16) = (EDGE_PROTOCOL_FIRST, EDGE_PROTOCOL);

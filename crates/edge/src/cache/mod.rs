@@ -13,6 +13,7 @@ mod outage;
 mod refusals;
 pub(crate) mod reservations;
 pub(crate) mod seats;
+pub(crate) mod settling;
 pub(crate) mod source_limiter;
 pub(crate) mod touched;
 mod writes;
@@ -156,6 +157,8 @@ pub(crate) struct PrincipalCache {
     pub(crate) seats: SeatCache,
     pub(crate) sources: SourceLimiter,
     pub(crate) reservations: Reservations,
+    /// This is set while an adapter gives tickets to its gateway.
+    pub(crate) ticket_handler: ArcSwapOption<settling::TicketHandler>,
     pub(crate) counts: Counts,
     pub(crate) touched: touched::Touched,
     /// True from the first session until the edge stops.
@@ -182,6 +185,7 @@ impl PrincipalCache {
         let mut cache = Self {
             sources: SourceLimiter::new(),
             reservations: Reservations::new(hash_keys),
+            ticket_handler: ArcSwapOption::empty(),
             hash_keys,
             principals: PrincipalMap::new(),
             denials: papaya::HashMap::default(),

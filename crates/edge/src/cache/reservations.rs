@@ -7,12 +7,13 @@
 use crate::base::planted;
 use crate::principal::credential::HashKeys;
 use crate::principal::{Caller, Charge, Permits, Reserved, Unleased};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::str::FromStr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tollgate_core::base::ids::Units;
+use tollgate_core::base::ids::{SessionId, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::{AccountId, Environment, Name};
 use tollgate_core::model::tariff::Denied;
@@ -35,6 +36,11 @@ pub const RESERVATION_TTL: Duration = Duration::from_secs(60);
 /// The longest lifetime of a reservation. It is bounded because a window's usage must be reported
 /// before the ledger closes the window.
 pub const RESERVATION_TTL_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// How many keys of its latest extensions a reservation remembers.
+const EXTENSION_KEYS_MAX: usize = 32;
+/// The first half of an id is a session if it is below this. Release 0.2.0 has a random number there.
+const SESSIONS_END: u64 = 1 << 48;
 
 /// How a reservation is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +85,34 @@ pub(crate) enum ReservationOwner {
 /// ids. Whoever knows it can end the reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReservationId {
-    /// Generated once per process.
+    /// The session of the edge that made it, or a random number if that has none.
     edge: u64,
     number: Number,
+}
+
+fn as_session(edge: u64) -> Option<SessionId> {
+    (1..SESSIONS_END).contains(&edge).then_some(SessionId(edge))
+}
+
+impl ReservationId {
+    /// The id that another edge has sent in these two parts.
+    pub(crate) fn from_parts(session: SessionId, random: u64) -> Self {
+        let number = Number {
+            random,
+            is_in_flight: false,
+        };
+        Self {
+            edge: session.0,
+            number,
+        }
+    }
+
+    /// The session of the edge that made it, and its random half. It is `None` if other edges cannot
+    /// reach the reservation.
+    pub(crate) fn to_parts(self) -> Option<(SessionId, u64)> {
+        let session = as_session(self.edge).filter(|_| !self.number.is_in_flight)?;
+        Some((session, self.number.random))
+    }
 }
 
 /// Identifies a reservation within its edge.
@@ -113,13 +144,7 @@ impl FromStr for ReservationId {
             digits.and_then(|digits| u64::from_str_radix(digits, 16).ok())
         };
         match (text.len(), part(0..16), part(16..32)) {
-            (32, Some(edge), Some(random)) => {
-                let number = Number {
-                    random,
-                    is_in_flight: false,
-                };
-                Ok(Self { edge, number })
-            }
+            (32, Some(edge), Some(random)) => Ok(Self::from_parts(SessionId(edge), random)),
             _ => Err(ReservationIdError),
         }
     }
@@ -183,6 +208,8 @@ struct Open {
     /// It cannot be extended beyond this, because the ledger will close its window.
     latest: Mono,
     refund_on_expiry: bool,
+    /// The keys of its latest extensions, oldest first.
+    extensions: VecDeque<u64>,
 }
 
 /// The moment that lies `ttl` after `from`, but no more than [`RESERVATION_TTL_MAX`].
@@ -195,8 +222,8 @@ fn after(from: Mono, ttl: Duration) -> Mono {
 struct ReservationTable {
     /// How many numbers have been generated.
     last: u64,
-    open: BTreeMap<Number, Open>,
-    by_end: BTreeSet<(Mono, Number)>,
+    open: BTreeMap<ReservationId, Open>,
+    by_end: BTreeSet<(Mono, ReservationId)>,
     /// The number of open reservations of each customer that has any.
     of_customer: BTreeMap<Name, usize>,
     /// See [`Reservations::overrun`].
@@ -210,16 +237,16 @@ impl ReservationTable {
         CUSTOMER_SHARES.iter().any(allows)
     }
 
-    fn insert(&mut self, number: Number, open: Open) {
-        self.by_end.insert((open.until, number));
+    fn insert(&mut self, id: ReservationId, open: Open) {
+        self.by_end.insert((open.until, id));
         let customer = open.held.priced.principal.caller.customer.clone();
         *self.of_customer.entry(customer).or_default() += 1;
-        self.open.insert(number, open);
+        self.open.insert(id, open);
     }
 
-    fn remove(&mut self, number: Number) -> Option<Open> {
-        let open = self.open.remove(&number)?;
-        self.by_end.remove(&(open.until, number));
+    fn remove(&mut self, id: ReservationId) -> Option<Open> {
+        let open = self.open.remove(&id)?;
+        self.by_end.remove(&(open.until, id));
         let customer = &open.held.priced.principal.caller.customer;
         match self.of_customer.get_mut(customer) {
             Some(count) if *count > 1 => *count -= 1,
@@ -244,7 +271,8 @@ fn random(keys: &HashKeys, index: u64) -> u64 {
 /// The open reservations of this edge, and the usage of those that have ended.
 pub(crate) struct Reservations {
     keys: HashKeys,
-    edge: u64,
+    /// The first half of new ids.
+    edge: AtomicU64,
     table: Mutex<ReservationTable>,
     pub(crate) extra: Extra,
 }
@@ -254,7 +282,7 @@ impl Reservations {
     pub(crate) fn new(keys: HashKeys) -> Self {
         Self {
             keys,
-            edge: random(&keys, 0),
+            edge: AtomicU64::new(random(&keys, 0) | SESSIONS_END),
             table: Mutex::default(),
             extra: Extra::default(),
         }
@@ -262,6 +290,23 @@ impl Reservations {
 
     fn table(&self) -> MutexGuard<'_, ReservationTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes new ids name this session, so that other edges can pass calls about them on.
+    pub(crate) fn set_session(&self, session: SessionId) {
+        self.edge.store(session.0, Ordering::Relaxed);
+    }
+
+    /// The session that new ids name.
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        as_session(self.edge.load(Ordering::Relaxed))
+    }
+
+    /// A random number that says nothing about any id.
+    pub(crate) fn draw(&self) -> u64 {
+        let mut table = self.table();
+        table.last += 1;
+        random(&self.keys, table.last)
     }
 
     /// The number of open reservations.
@@ -292,23 +337,23 @@ impl Reservations {
             until: after(now, options.ttl),
             latest: after(now.plus_ms(window_ms), RESERVATION_TTL_MAX),
             refund_on_expiry: options.refund_on_expiry,
+            extensions: VecDeque::new(),
         };
         let mut table = self.table();
-        let number = loop {
+        let edge = self.edge.load(Ordering::Relaxed);
+        let id = loop {
             table.last += 1;
             let number = Number {
                 random: random(&self.keys, table.last),
                 is_in_flight,
             };
-            if !table.open.contains_key(&number) {
-                break number;
+            let id = ReservationId { edge, number };
+            if !table.open.contains_key(&id) {
+                break id;
             }
         };
-        table.insert(number, open);
-        ReservationId {
-            edge: self.edge,
-            number,
-        }
+        table.insert(id, open);
+        id
     }
 
     /// Reads or changes what an open reservation holds. `None` if it is not open.
@@ -318,17 +363,45 @@ impl Reservations {
         with: impl FnOnce(&mut Reserved) -> R,
     ) -> Option<R> {
         let mut table = self.table();
-        let open = table.open.get_mut(&id.number);
-        open.filter(|_| id.edge == self.edge)
-            .map(|open| with(&mut open.held))
+        table.open.get_mut(&id).map(|open| with(&mut open.held))
+    }
+
+    /// True if an open reservation has had an extension with this key.
+    pub(crate) fn has_extension(&self, id: ReservationId, key: u64) -> bool {
+        let table = self.table();
+        (table.open.get(&id)).is_some_and(|open| open.extensions.contains(&key))
+    }
+
+    /// Lets `grow` add units to an open reservation, unless it has had an extension with this key.
+    /// Returns what the reservation costs afterwards.
+    pub(crate) fn grow_once(
+        &self,
+        id: ReservationId,
+        key: Option<u64>,
+        grow: impl FnOnce(&mut Reserved) -> Result<(), ReservationError>,
+    ) -> Result<Charge, ReservationError> {
+        let mut table = self.table();
+        let open = table.open.get_mut(&id).ok_or(ReservationError::Unknown)?;
+        let former = open.held.priced.full;
+        if key.is_some_and(|key| open.extensions.contains(&key)) {
+            // Units may have been leased for this repeat while the first extension was running.
+            open.held.trim(&former);
+            return Ok(former);
+        }
+        grow(&mut open.held)?;
+        open.extensions.extend(key);
+        if open.extensions.len() > EXTENSION_KEYS_MAX {
+            open.extensions.pop_front();
+        }
+        Ok(open.held.priced.full)
     }
 
     /// Lets an open reservation expire `ttl` from now. `None` if it is not open.
     pub(crate) fn prolong(&self, id: ReservationId, now: Mono, ttl: Duration) -> Option<()> {
         let mut table = self.table();
-        let mut open = (id.edge == self.edge).then(|| table.remove(id.number))??;
+        let mut open = table.remove(id)?;
         open.until = after(now, ttl).min(open.latest);
-        table.insert(id.number, open);
+        table.insert(id, open);
         Some(())
     }
 
@@ -356,7 +429,7 @@ impl Reservations {
     /// which a request is waiting for the released permits, or `None` if it is not open.
     pub(crate) fn finish(&self, id: ReservationId, used: &Charge) -> Option<Vec<AccountId>> {
         let mut table = self.table();
-        let open = (id.edge == self.edge).then(|| table.remove(id.number))??;
+        let open = table.remove(id)?;
         Some(self.end(&table, open.held, used).release())
     }
 
@@ -376,10 +449,10 @@ impl Reservations {
     pub(crate) fn expire(&self, now: Mono) -> usize {
         let mut table = self.table();
         let mut count = 0;
-        while let Some((until, number)) = table.by_end.first().copied()
+        while let Some((until, id)) = table.by_end.first().copied()
             && until <= now
         {
-            let Some(open) = table.remove(number) else {
+            let Some(open) = table.remove(id) else {
                 unreachable!("both tables have the same reservations");
             };
             let mut used = match open.refund_on_expiry {

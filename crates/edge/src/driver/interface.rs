@@ -1,6 +1,7 @@
 //! The inputs and outputs of the [`Driver`](super::Driver).
 
 use super::callers::Asker;
+use super::calls::ClusterCall;
 use super::journal::WriteStep;
 use super::seats::Seating;
 use crate::api::status::{Left, Status};
@@ -16,6 +17,7 @@ use tollgate_core::model::subject::Named;
 use tollgate_core::protocol::cluster_info::ClusterInfo;
 use tollgate_core::protocol::command::ManyNetworks;
 use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
+use tollgate_core::protocol::relay::Relayed;
 use tollgate_core::protocol::seats::SeatIntent;
 
 /// A request from a check or a handle to the driver.
@@ -61,6 +63,8 @@ pub(crate) enum DriverRequest {
     Window { hash: Hash, wake: Option<Wake> },
     /// Tell the cluster that a key is used from many networks.
     ManyNetworks(ManyNetworks),
+    /// Pass a call on to another edge.
+    Relay(ClusterCall<Relayed>),
     /// Shut down gracefully.
     Close {
         deadline: Duration,
@@ -83,6 +87,7 @@ impl DriverRequest {
             Self::Released { .. }
             | Self::Unused { .. }
             | Self::ManyNetworks(_)
+            | Self::Relay(_)
             | Self::Close { .. } => None,
         }
     }
@@ -176,6 +181,8 @@ pub(crate) enum Output {
     Link(LinkOutput),
     /// Wake a waiting check with this reply.
     Reply(Wake, DriverReply),
+    /// Call this, to hand a message from the cluster to the handle or adapter that waits for it.
+    Deliver(Box<dyn FnOnce() + Send>),
     /// Write to the journal, and call `handle_written` when that is on disk. There is one write at a
     /// time.
     Write(Vec<WriteStep>),

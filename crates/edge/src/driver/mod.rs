@@ -17,11 +17,13 @@
 //! | [`Rates`] | Gets shares of rates and concurrency limits. |
 //! | [`SeatClaims`] | Claims and renews seats. |
 //! | [`EstimateQuestions`] | Asks what is left of limits. |
+//! | [`Relay`] | Passes calls about reservations between edges. |
 //! | [`Passes`] | Collects usage from the cells and measures demand. |
 //! | [`Reports`] | Journals usage and reports it. |
 //! | [`GracefulClose`] | Orders the steps of a graceful shutdown. |
 
 mod callers;
+mod calls;
 mod catalog;
 mod closing;
 mod estimates;
@@ -32,6 +34,7 @@ mod leases;
 mod links;
 mod passes;
 mod rates;
+mod relay;
 mod reports;
 mod seats;
 mod session;
@@ -39,6 +42,7 @@ mod session;
 pub(crate) mod testing;
 
 pub(crate) use callers::Asker;
+pub(crate) use calls::ClusterCall;
 pub(crate) use interface::{ANSWERS_MS, DriverReply, DriverRequest, NodeAddresses, Output, Wake};
 pub use interface::{Arrival, LinkEvent, LinkOutput};
 pub(crate) use links::hello;
@@ -57,6 +61,7 @@ use leases::Leases;
 use links::Links;
 use passes::{Passes, Sources};
 use rates::Rates;
+use relay::Relay;
 use reports::{Reports, SessionLoss};
 use seats::SeatClaims;
 use session::{OwnSession, SessionNews};
@@ -89,6 +94,7 @@ pub(crate) struct Driver {
     rates: Rates,
     seats: SeatClaims,
     estimates: EstimateQuestions,
+    relay: Relay,
     passes: Passes,
     reports: Reports,
     closing: Option<GracefulClose>,
@@ -119,6 +125,7 @@ impl Driver {
             rates: Rates::default(),
             seats: SeatClaims::default(),
             estimates: EstimateQuestions::default(),
+            relay: Relay::new(cache.clone(), ms(config.cold_deadline)),
             passes: Passes::new(kept.is_some().then(|| ms(config.journal_interval))),
             reports: Reports::new(config, kept.is_some()),
             session: OwnSession::new(seed, kept, cache.clone()),
@@ -195,6 +202,7 @@ impl Driver {
                     self.links.report_many_networks(&report);
                 }
             }
+            DriverRequest::Relay(call) => self.relay.ask(now, call, &self.links),
             DriverRequest::Close { deadline, done } => {
                 self.cache.set_open(false);
                 self.callers.drop_held_lookups();
@@ -271,6 +279,7 @@ impl Driver {
             .or_else(|| self.rates.poll_reply())
             .or_else(|| self.seats.poll_reply())
             .or_else(|| self.estimates.poll_reply())
+            .or_else(|| self.relay.poll_output())
             .or_else(|| self.reports.poll_write())
             .or_else(|| self.status.0.take().map(Output::Status))
             .or_else(|| self.closing.as_mut()?.poll_stopped())
@@ -322,6 +331,9 @@ impl Driver {
                     let cells = (&mut self.leases, &self.rates);
                     (self.estimates).handle_answer(now, node, &answer, cells, &self.reports);
                 }
+            }
+            NodeMessage::Relay(message) => {
+                (self.relay).handle_message(now, node, message.0, &mut self.links);
             }
             NodeMessage::Routes { index, routes } => {
                 self.leases.handle_routes(now, &routes);
@@ -505,6 +517,7 @@ impl Driver {
             || self.rates.is_waiting()
             || self.callers.is_waiting()
             || self.seats.is_waiting()
+            || self.relay.is_waiting()
             || self.session.is_opening()
             || self.catalog.is_refreshing()
             || self.links.is_changing()
@@ -542,6 +555,9 @@ impl Driver {
         }
         self.session.pump(now, &mut self.links, &mut self.reports);
         self.with_callers(now, Callers::follow_credentials);
+        let is_running = self.session.boot().is_some() && self.closing.is_none();
+        let cells = (&mut self.leases, &mut self.rates);
+        self.relay.pump(now, is_running, cells, &mut self.links);
         if let Some(boot) = self.session.boot() {
             let is_empty = self.callers.is_empty() && self.seats.is_empty();
             self.catalog.ask_for_changes(now, is_empty, &mut self.links);
@@ -568,6 +584,7 @@ impl Driver {
             self.publish(now);
         }
         self.timeout = self.timeout.min(self.passes.due_at());
+        self.timeout = self.timeout.min(self.relay.due_at());
         if self.is_waiting() {
             self.timeout = self.timeout.min(now.plus_ms(BUSY_TICK_MS));
         }

@@ -267,6 +267,7 @@ impl OwnSession {
                     self.open_new_session(reports);
                     return None;
                 }
+                self.cache.reservations.set_session(session);
                 tracing::info!(%session, %boot, resumed, "session open");
                 self.phase = Phase::Open { session, boot, said_at: now };
                 return Some(SessionNews::Opened(boot));

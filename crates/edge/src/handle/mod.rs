@@ -5,6 +5,7 @@
 
 mod abuse;
 mod admission;
+mod any_edge;
 mod authentication;
 mod call;
 mod checks;

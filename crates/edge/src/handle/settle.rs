@@ -2,6 +2,7 @@
 
 use super::Edge;
 use crate::cache::reservations::{ReservationError, ReservationId, SettleError};
+use crate::cache::settling::{COVER_ROUNDS_MAX, Extension};
 use crate::driver::{DriverReply, DriverRequest};
 use crate::principal::{CachedPrincipal, Charge, Priced, Wants};
 use crate::shell::time::{self, Instant};
@@ -13,8 +14,6 @@ use tollgate_core::model::routes::Measure;
 
 /// The steps of the search in [`Edge::lease_remainder`]. They leave at most an eighth behind.
 const HALVES_MAX: usize = 4;
-/// The most requests to the driver that [`Edge::cover`] makes.
-const COVER_ROUNDS_MAX: usize = 16;
 
 impl Edge {
     /// What an open reservation costs on each meter if it is settled in full.
@@ -82,46 +81,15 @@ impl Edge {
         ttl: Option<Duration>,
         more: &[(&str, Units)],
     ) -> Result<Vec<(Name, Units)>, ReservationError> {
-        let (priced, reservations) = (self.priced(id)?, &self.cache.reservations);
-        if let Some(reason) = self.cache.denial(priced.credential) {
-            return Err(ReservationError::Refused(reason));
-        }
-        let (limits, plan) = (&priced.principal.limits, priced.principal.limits.plan());
-        let grown = |priced: &Priced| {
-            let held = |name| plan.tariff.meter(name).map_or(0, |at| priced.full.cost(at));
-            let sums = more
-                .iter()
-                .map(|(name, units)| (*name, units.saturating_add(held(name))));
-            priced.with_costs(&sums.collect::<Vec<_>>())
-        };
-        self.cover(id, &priced.principal, &grown(&priced)?).await;
-        // The sum is computed again under the lock, in case of a concurrent extension.
-        let extended = reservations.with(id, |held| {
-            let wanted = grown(&held.priced)?;
-            let lacking = held.cover(&wanted.without(plan.shadow));
-            let Some(&(limit, units)) = lacking.first() else {
-                held.priced.full = wanted;
-                return Ok(wanted);
-            };
-            let former = held.priced.full;
-            let is_spent = limits.is_spent(limit, self.clock.of_checks(), units);
-            held.trim(&former);
-            Err(match is_spent {
-                true => ReservationError::QuotaExceeded(plan.limits[limit].name.clone()),
-                false => ReservationError::Unavailable,
-            })
-        });
-        let full = extended.ok_or(ReservationError::Unknown)??;
-        if let Some(ttl) = ttl {
-            let prolonged = reservations.prolong(id, self.clock.now(), ttl);
-            prolonged.ok_or(ReservationError::Unknown)?;
-        }
-        Ok(priced.named(&full))
+        let (priced, key) = (self.priced(id)?, None);
+        let extension = Extension { ttl, more, key };
+        let needed = self.cache.needed_to_extend(id, &priced, extension)?;
+        self.cover(id, &priced.principal, &needed).await;
+        self.cache.extend(self.clock.now(), id, &priced, extension)
     }
 
     pub(super) fn priced(&self, id: ReservationId) -> Result<Priced, ReservationError> {
-        let priced = self.cache.reservations.with(id, |held| held.priced.clone());
-        priced.ok_or(ReservationError::Unknown)
+        self.cache.priced_of(id)
     }
 
     async fn settle_as(
@@ -153,16 +121,8 @@ impl Edge {
     ) {
         let deadline = time::now() + self.cold_deadline;
         for _ in 0..COVER_ROUNDS_MAX {
-            let lacking = self.cache.reservations.with(id, |held| held.cover(charge));
-            let wants = lacking.into_iter().flatten().filter_map(|(at, lacking)| {
-                let cell = principal.limits.quota(at)?;
-                let mut units = lacking.min(principal.limits.plan().limits[at].unreserved(cell));
-                while units > 0 && cell.refused(self.clock.of_checks(), units).is_some() {
-                    units /= 2;
-                }
-                (units > 0).then(|| (principal.caller.accounts[at].id.clone(), units))
-            });
-            let wants: Wants = wants.collect();
+            let now = self.clock.of_checks();
+            let wants = self.cache.units_to_lease(now, id, principal, charge);
             if wants.is_empty() || !self.lease(principal, wants, deadline).await {
                 return;
             }

@@ -65,6 +65,7 @@ impl Outbox {
             | EdgeMessage::Demand(_)
             | EdgeMessage::Seats(_)
             | EdgeMessage::ManyNetworks(_)
+            | EdgeMessage::Relay(_)
             | EdgeMessage::Estimates(_) => &self.lease,
             EdgeMessage::Report(_)
             | EdgeMessage::DatedReport(..)

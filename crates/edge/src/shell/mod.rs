@@ -82,6 +82,7 @@ impl Shell {
                     Output::Link(output) => self.carry_out(output),
                     // It is not an error if the check has stopped waiting.
                     Output::Reply(wake, reply) => _ = wake.send(reply),
+                    Output::Deliver(deliver) => deliver(),
                     Output::Write(steps) => {
                         if let Some(mut journal) = self.journal.take() {
                             let write = move || journal.write(steps).map(|()| journal);

@@ -3,8 +3,9 @@
 use crate::world::{DEADLINE, World, allow, limit, name, open_session, ready, until};
 use tollgate_core::base::ids::{NodeId, Slot};
 use tollgate_core::model::account::Per;
-use tollgate_edge::Edge;
+use tollgate_core::protocol::relay::{RelayAnswer, ReservationAction::Release};
 use tollgate_edge::internals::Journal;
+use tollgate_edge::{CheckRequest, Edge};
 
 /// Waits until the edge dials exactly these nodes and is connected to all of them.
 async fn connects_to(edge: &Edge, expected: &[u64]) {
@@ -167,4 +168,25 @@ async fn an_issuer_that_the_edge_has_no_address_for_is_in_its_status_while_it_is
     .await;
     world.state().spread(&[NodeId(1)]);
     until("it issues nothing any more", || strangers().is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_older_nodes_a_reservation_is_known_only_at_its_own_edge() {
+    let world = World::with_nodes(1);
+    let key = customer(&world, "acme");
+    let (home, other) = (
+        ready(world.config("a")).await,
+        ready(world.config("b")).await,
+    );
+    allow(&home, &key, 1).await;
+    let (_, id) = home.reserve(&CheckRequest::new(&key), DEADLINE).await;
+    let id = id.unwrap();
+    // The nodes fail the test if they get a message that they do not know.
+    let answer = other.act_on_reservation(id, Release).await;
+    assert_eq!(answer, Some(RelayAnswer::Unknown));
+    let answer = home.act_on_reservation(id, Release).await;
+    assert!(
+        matches!(answer, Some(RelayAnswer::Done { .. })),
+        "{answer:?}"
+    );
 }

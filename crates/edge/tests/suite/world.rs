@@ -795,8 +795,8 @@ impl State {
                 issuer.handle_held(now, &self.ledger, &held);
                 None
             }
-            EdgeMessage::DatedReport(..) | EdgeMessage::Traffic(_) => {
-                panic!("a message of protocol 3 was sent to a node of an older protocol")
+            EdgeMessage::DatedReport(..) | EdgeMessage::Traffic(_) | EdgeMessage::Relay(_) => {
+                panic!("a message of a later protocol was sent to a node of an older protocol")
             }
             EdgeMessage::Report(report) => {
                 self.asked.reports += 1;

@@ -156,3 +156,22 @@ fn explain<'b, T: JsonBody + Deserialize<'b>>(bytes: &'b [u8]) -> Problem {
         _ => Problem::malformed_body(format!("The body is invalid: {}.", error.inner())),
     }
 }
+
+/// The longest `Idempotency-Key`, in bytes.
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+
+/// The value of the header `Idempotency-Key`, if the request has one.
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
+    let mut values = headers.get_all("idempotency-key").iter();
+    let is_valid = |key: &&str| (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len());
+    match (
+        values.next().map(|it| it.to_str().ok().filter(is_valid)),
+        values.next(),
+    ) {
+        (None, _) => Ok(None),
+        (Some(Some(key)), None) => Ok(Some(key)),
+        _ => Err(Problem::bad_request(format!(
+            "Idempotency-Key must be sent once, with 1 to {IDEMPOTENCY_KEY_BYTES_MAX} printable ASCII characters."
+        ))),
+    }
+}

@@ -1,8 +1,7 @@
 //! `POST /v1/reserve`, `/v1/extend`, `/v1/settle` and `/v1/release`, for requests that run for a while
 //! or whose cost is known only at the end.
 //!
-//! The edge stores the reservations, so a client must extend, settle or release a reservation at the
-//! same edge that made it.
+//! The edge that made a reservation stores it. Any other edge passes calls about it on to that one.
 
 use super::AppState;
 use super::answer::{CheckResponse, json};
@@ -19,12 +18,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tollgate_core::base::digest::hash64;
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::terms::REQUESTS;
+use tollgate_core::protocol::relay::{RelayAnswer, ReservationAction};
 use tollgate_edge::{
-    Checks, RESERVATION_TTL, RESERVATION_TTL_MAX, Reason, ReservationError, ReservationId,
-    ReserveOptions, SettleError,
+    Checks, RESERVATION_TTL, RESERVATION_TTL_MAX, Reason, ReservationId, ReserveOptions,
+    SettleError,
 };
 
 /// Units by meter, in an answer.
@@ -100,7 +101,7 @@ impl JsonBody for ExtendBody<'_> {
 #[derive(Serialize)]
 struct Extended {
     allowed: bool,
-    reason: &'static str,
+    reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     refused_by: Option<Name>,
     /// The units that are held now. After a refusal they are the same as before.
@@ -161,8 +162,8 @@ pub(crate) async fn extend<E: Checks>(
     let bytes = body::read(&state, &headers, body).await?;
     let body: ExtendBody<'_> = body::parse(&bytes)?;
     let (id, ttl) = (id(&body.reservation)?, ttl(body.ttl_ms)?);
-    let more = body::costs::<ExtendBody<'_>>(None, body.costs.as_ref())?;
-    if ttl.is_none() && more.is_empty() {
+    let costs = owned(body::costs::<ExtendBody<'_>>(None, body.costs.as_ref())?);
+    if ttl.is_none() && costs.is_empty() {
         return Err(Problem::malformed_body(
             "The body must have `ttl_ms` for more time, `costs` for more units, or both.",
         ));
@@ -171,20 +172,24 @@ pub(crate) async fn extend<E: Checks>(
         .edge
         .edge()
         .ok_or_else(|| problem::unsupported("/v1/extend"))?;
-    let environment = edge.environment_of(id).ok_or_else(unknown)?;
-    let (reason, refused_by, reserved) = match timed(&state, edge.extend(id, ttl, &more)).await? {
-        Ok(reserved) => (Reason::Ok, None, Some(reserved)),
-        Err(ReservationError::QuotaExceeded(limit)) => (Reason::QuotaExceeded, Some(limit), None),
-        Err(ReservationError::Refused(reason)) => (reason, None, None),
-        Err(ReservationError::Unavailable) => (Reason::Unavailable, None, None),
-        Err(error) => return Err(reservation_problem(&error)),
+    let ttl_ms = body.ttl_ms;
+    let key = body::idempotency_key(&headers)?.map(|key| hash64(&(key, ttl_ms, &costs)));
+    let action = ReservationAction::Extend { ttl_ms, costs, key };
+    let answer = timed(&state, edge.act_on_reservation(id, action)).await?;
+    let (allowed, reason, refused_by, (environment, costs)) = match answer {
+        Some(RelayAnswer::NotExtended {
+            environment,
+            costs,
+            reason,
+            refused_by,
+        }) => (false, reason, refused_by, (environment, costs)),
+        answer => (true, Reason::Ok.to_string(), None, done(answer)?),
     };
-    let reserved = reserved.or_else(|| edge.reserved(id)).ok_or_else(unknown)?;
     Ok(json(&Extended {
-        allowed: reason == Reason::Ok,
-        reason: reason.as_str(),
+        allowed,
+        reason,
         refused_by,
-        reserved: Amounts::from_iter(reserved),
+        reserved: Amounts::from_iter(costs),
         environment,
     }))
 }
@@ -196,27 +201,19 @@ pub(crate) async fn settle<E: Checks>(
 ) -> Result<Response, Problem> {
     let bytes = body::read(&state, &headers, body).await?;
     let body: SettleBody<'_> = body::parse(&bytes)?;
-    let id = id(&body.reservation)?;
-    let mut costs = body::costs::<SettleBody<'_>>(body.cost, body.costs.as_ref())?;
+    let (id, cost) = (id(&body.reservation)?, body.cost);
+    let costs = owned(body::costs::<SettleBody<'_>>(cost, body.costs.as_ref())?);
     let edge = match state.edge.edge() {
         Some(edge) => edge,
-        None if costs.is_empty() => return settle_basic(&state.edge, id, body.cost),
+        None if costs.is_empty() => return settle_basic(&state.edge, id, cost),
         None => return Err(problem::unsupported("`costs`")),
     };
-    if let Some(found) = body.cost {
-        let reserved = on_requests(&edge.reserved(id).ok_or_else(unknown)?);
-        if found > reserved {
-            return Err(settle_problem(SettleError::Above { found, reserved }));
-        }
-        costs.push((REQUESTS, found));
-    }
-    let environment = edge.environment_of(id);
-    let charged = edge.settle_costs(id, &costs).await;
-    let charged = charged.map_err(|error| reservation_problem(&error))?;
+    let action = ReservationAction::Settle { cost, costs };
+    let (environment, charged) = done(edge.act_on_reservation(id, action).await)?;
     Ok(json(&SettledBody {
         settled: on_requests(&charged),
         costs: Some(Amounts::from_iter(charged)),
-        environment,
+        environment: Some(environment),
     }))
 }
 
@@ -231,13 +228,35 @@ pub(crate) async fn release<E: Checks>(
     let Some(edge) = state.edge.edge() else {
         return settle_basic(&state.edge, id, Some(0));
     };
-    let environment = edge.environment_of(id);
-    edge.release(id).map_err(|_| unknown())?;
+    let answer = edge.act_on_reservation(id, ReservationAction::Release);
+    let (environment, _) = done(answer.await)?;
     Ok(json(&SettledBody {
         settled: 0,
         costs: None,
-        environment,
+        environment: Some(environment),
     }))
+}
+
+fn owned(costs: Vec<(&str, Units)>) -> Vec<(String, Units)> {
+    let costs = costs.into_iter();
+    costs.map(|(meter, units)| (meter.into(), units)).collect()
+}
+
+/// The environment and the costs of a call that was carried out, or the problem with it.
+fn done(answer: Option<RelayAnswer>) -> Result<(Environment, Vec<(Name, Units)>), Problem> {
+    Err(match answer {
+        Some(RelayAnswer::Done { environment, costs }) => return Ok((environment, costs)),
+        Some(RelayAnswer::Above { found, reserved }) => {
+            settle_problem(SettleError::Above { found, reserved })
+        }
+        Some(RelayAnswer::InvalidCosts(why)) => {
+            problem::invalid_field("costs", format!("`costs` is invalid: {why}."))
+        }
+        Some(RelayAnswer::Unknown | RelayAnswer::NotExtended { .. } | RelayAnswer::Delivered) => {
+            problem::no_reservation()
+        }
+        None => problem::reservation_unreachable(),
+    })
 }
 
 /// Settles with a [`Checks`] that offers no [`Edge`](tollgate_edge::Edge).
@@ -272,25 +291,13 @@ fn on_requests(amounts: &[(Name, Units)]) -> Units {
     found.map_or(0, |(_, units)| *units)
 }
 
-fn unknown() -> Problem {
-    settle_problem(SettleError::Unknown)
-}
-
 fn settle_problem(error: SettleError) -> Problem {
     match error {
-        SettleError::Unknown => problem::no_reservation(error.to_string()),
+        SettleError::Unknown => problem::no_reservation(),
         SettleError::Above { .. } => {
             let detail =
                 format!("`cost` is {error}, or send `costs`, which may exceed the reservation");
             problem::invalid_field("cost", detail)
         }
-    }
-}
-
-fn reservation_problem(error: &ReservationError) -> Problem {
-    match error {
-        ReservationError::Invalid(denied) => problem::invalid_costs(denied),
-        // Only an extension can be refused for want of units, and it answers that by itself.
-        _ => unknown(),
     }
 }

@@ -58,7 +58,7 @@ pub(crate) async fn serve(
     stop: impl Future<Output = ()>,
 ) {
     let (reporter, health) = tonic_health::server::health_reporter();
-    let settlements = Arc::<Settlements>::default();
+    let settlements = Settlements::start(state.edge.clone());
     let authorization = AuthorizationServer::new(ExtAuthz {
         state: state.clone(),
         settlements: settlements.clone(),

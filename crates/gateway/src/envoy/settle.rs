@@ -2,17 +2,20 @@
 //!
 //! The answer to a check gives Envoy a ticket as dynamic metadata, which clients can neither read nor
 //! set. When the stream has ended, the rate limit filter sends the ticket back with what it saw of the
-//! response. The metadata also names this edge's address, so that Envoy can send the call here.
+//! response. The metadata also names this edge's address, so that Envoy can send the call here. If it
+//! goes to another edge, that one passes it on through the nodes.
 
 use super::tickets::Tickets;
 use crate::guard::{Measured, RunningRequest};
 use crate::rare_warning::RareWarning;
-use envoy_types::pb::envoy::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_response::Code;
 use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_service_server::RateLimitService;
 use envoy_types::pb::envoy::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use envoy_types::pb::google::protobuf::{Struct, Value, value::Kind};
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tollgate_edge::Edge;
 use tonic::{Request, Response, Status};
 
 /// The domain of the rate limit filter in the recipe.
@@ -22,19 +25,48 @@ static UNKNOWN_TICKET: RareWarning = RareWarning::new();
 static NO_STATUS: RareWarning = RareWarning::new();
 
 /// The service that Envoy calls at the end of a stream.
-#[derive(Default)]
 pub(super) struct Settlements {
+    edge: Edge,
     pub(super) tickets: Tickets,
 }
 
+/// The value of one of the entries that Envoy sends about a request, or an empty string.
+fn entry<'a>(entries: &'a [(String, String)], key: &str) -> &'a str {
+    let found = entries.iter().find(|(name, _)| name == key);
+    found.map_or("", |(_, value)| value)
+}
+
+fn warn_of_unknown_ticket() {
+    if UNKNOWN_TICKET.is_due() {
+        tracing::warn!(
+            "Envoy settled a request that this edge does not hold, and no other edge took it. It has \
+             expired, or its edge has stopped or cannot be reached"
+        );
+    }
+}
+
 impl Settlements {
+    /// Creates the service, which also gets the tickets that Envoy has sent to other edges.
+    pub(super) fn start(edge: Edge) -> Arc<Self> {
+        let tickets = Tickets::default();
+        let settlements = Arc::new(Self { edge, tickets });
+        let weak = Arc::downgrade(&settlements);
+        settlements.edge.receive_tickets(move |report| {
+            let waited = Duration::from_millis(report.waited_ms);
+            if !(weak.upgrade()).is_some_and(|it| it.settle(&report.entries, waited)) {
+                warn_of_unknown_ticket();
+            }
+        });
+        settlements
+    }
+
     /// Keeps a request until Envoy settles it, and returns the metadata for the check's answer.
     /// `edge` is the address at which Envoy reached this edge.
     pub(super) fn expect(&self, running: RunningRequest, edge: Option<SocketAddr>) -> Struct {
         let headers = running.headers().collect::<Vec<_>>().join(" ");
         let edge = edge.map(|edge| SocketAddr::new(edge.ip().to_canonical(), edge.port()));
         let fields = [
-            ("ticket", self.tickets.issue(running)),
+            ("ticket", self.tickets.issue(running, self.edge.session())),
             (
                 "edge",
                 edge.map(|edge| edge.to_string()).unwrap_or_default(),
@@ -50,19 +82,30 @@ impl Settlements {
         }
     }
 
-    fn settle(&self, descriptor: &RateLimitDescriptor) {
-        let entry = |key: &str| {
-            let found = descriptor.entries.iter().find(|entry| entry.key == key);
-            found.map_or("", |entry| entry.value.as_str())
-        };
-        let Some(running) = self.tickets.redeem(entry("ticket")) else {
-            if UNKNOWN_TICKET.is_due() {
-                tracing::warn!(
-                    "Envoy settled a request that this edge does not hold. It has expired, or another \
-                     edge holds it: Envoy must reach each edge directly at its own address"
-                );
-            }
+    async fn settle_anywhere(&self, entries: Vec<(String, String)>) {
+        if self.settle(&entries, Duration::ZERO) {
             return;
+        }
+        match Tickets::home_of(entry(&entries, "ticket")) {
+            Some(home) if self.edge.session() != Some(home) => {
+                // The task outlives Envoy's timeout, so that a failure is still logged.
+                let edge = self.edge.clone();
+                let passed = tokio::spawn(async move {
+                    if !edge.pass_ticket_on(home, entries).await {
+                        warn_of_unknown_ticket();
+                    }
+                });
+                drop(passed.await);
+            }
+            _ => warn_of_unknown_ticket(),
+        }
+    }
+
+    /// Ends a request whose stream ended `waited` ago. Returns `false` if this edge does not hold it.
+    fn settle(&self, entries: &[(String, String)], waited: Duration) -> bool {
+        let entry = |key: &str| entry(entries, key);
+        let Some(mut running) = self.tickets.redeem(entry("ticket")) else {
+            return false;
         };
         let status = entry("status").parse::<u16>();
         if status.is_err() && NO_STATUS.is_due() {
@@ -88,7 +131,9 @@ impl Settlements {
         for (name, value) in headers.filter_map(|header| header.split_once('=')) {
             measured.note(name, value);
         }
+        running.stop_clock_before(waited);
         running.finish(&measured);
+        true
     }
 }
 
@@ -104,8 +149,10 @@ impl RateLimitService for Settlements {
                 "this service only settles requests, in the domain `{DOMAIN}`"
             )));
         }
-        for descriptor in &request.descriptors {
-            self.settle(descriptor);
+        for descriptor in request.descriptors {
+            let entries = descriptor.entries.into_iter();
+            let entries = entries.map(|entry| (entry.key, entry.value)).collect();
+            self.settle_anywhere(entries).await;
         }
         Ok(Response::new(RateLimitResponse {
             overall_code: Code::Ok.into(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tollgate_core::base::ids::SessionId;
 use tollgate_edge::{RESERVATION_TTL_MAX, RESERVATIONS_MAX};
 
 /// How long a ticket is kept. A long download or WebSocket outlives its reservation, and what it used
@@ -16,7 +17,8 @@ const TICKETS_MAX: usize = 2 * RESERVATIONS_MAX;
 /// Running requests, each under a ticket that only Envoy is told.
 ///
 /// A ticket is a serial number and a keyed hash of it. The key is random, so a ticket of another edge
-/// or of an earlier run never settles a request of this one.
+/// or of an earlier run never settles a request of this one. The edge's session follows after an `@`,
+/// so that another edge can pass the ticket on.
 #[derive(Default)]
 pub(super) struct Tickets {
     key: RandomState,
@@ -41,7 +43,7 @@ impl Tickets {
     }
 
     /// Keeps a request and returns its ticket. If the table is full, the oldest request counts in full.
-    pub(super) fn issue(&self, running: RunningRequest) -> String {
+    pub(super) fn issue(&self, running: RunningRequest, home: Option<SessionId>) -> String {
         let mut table = self.table();
         if table.open.len() >= TICKETS_MAX {
             table.open.pop_first();
@@ -49,11 +51,17 @@ impl Tickets {
         table.last += 1;
         let number = table.last;
         table.open.insert(number, running);
-        self.ticket(number)
+        format!("{}@{}", self.ticket(number), home.unwrap_or_default())
+    }
+
+    /// The session of the edge that issued a ticket.
+    pub(super) fn home_of(ticket: &str) -> Option<SessionId> {
+        ticket.split_once('@')?.1.parse().ok().map(SessionId)
     }
 
     /// Removes and returns the request of a ticket.
     pub(super) fn redeem(&self, ticket: &str) -> Option<RunningRequest> {
+        let ticket = ticket.split_once('@')?.0;
         let number = ticket.split_once('-')?.0.parse().ok()?;
         let is_genuine = self.ticket(number) == ticket;
         is_genuine.then(|| self.table().open.remove(&number))?

@@ -100,7 +100,12 @@ impl RunningRequest {
 
     /// Ends the time that `duration_ms` measures.
     pub(crate) fn stop_clock(&mut self) {
-        self.lasted = Some(self.duration());
+        self.stop_clock_before(Duration::ZERO);
+    }
+
+    /// Ends that time for a request that was over `ago` already.
+    pub(crate) fn stop_clock_before(&mut self, ago: Duration) {
+        self.lasted = Some(self.duration().saturating_sub(ago));
     }
 
     fn duration(&self) -> Duration {

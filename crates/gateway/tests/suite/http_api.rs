@@ -189,7 +189,7 @@ async fn a_reservation_is_settled_once_with_what_it_came_to() {
             200 OK (application/json)
             {"settled":2,"costs":{"requests":2},"environment":"live"}
             404 Not Found (application/problem+json)
-            {"type":"/problems/no-such-reservation","title":"No such reservation","status":404,"detail":"no such reservation at this edge: it was already settled or released, it expired and counted in full, or another edge created it"}
+            {"type":"/problems/no-such-reservation","title":"No such reservation","status":404,"detail":"No open reservation has this id. It was already settled or released, it has expired, or its edge has stopped. An edge or a cluster of release 0.2.0 knows it only at the edge that made it."}
             422 Unprocessable Entity (application/problem+json)
             {"type":"/problems/invalid-field","title":"Invalid field","status":422,"detail":"This endpoint has no field `cost`. It accepts: reservation.","field":"cost"}
             400 Bad Request (application/problem+json)

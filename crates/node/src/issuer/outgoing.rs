@@ -22,6 +22,9 @@ pub const OUTGOING_MAX: usize = 1024;
 /// all.
 pub const OUTGOING_LINES_MAX: usize = 2 * TAKEN_AT_ONCE * LEASE_LINES_MAX;
 
+/// The size of a typical line. A message without lines counts as many as would take its bytes.
+const LINE_BYTES: usize = 200;
+
 /// The sending end of one stream's queue.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
@@ -104,6 +107,7 @@ fn lines(message: &NodeMessage) -> u32 {
         NodeMessage::ApiRoutes(part) => part.routes.len(),
         NodeMessage::Estimates(answer) => answer.estimates.len(),
         NodeMessage::Seats(seats) => seats.answers.len(),
+        NodeMessage::Relay(message) => message.size_bytes() / LINE_BYTES,
         NodeMessage::Routes { routes, .. } => routes.len(),
         NodeMessage::Changes { customers, .. } => customers.as_ref().map_or(0, Vec::len),
         _ => 0,

@@ -3,7 +3,7 @@
 use super::limiter::LimiterDecision;
 use super::{
     BoundSession, EDGES_MAX, HELLO_DEADLINE, ProtocolViolation, REBIND_DEADLINE, Service,
-    WRITE_DEADLINE, WRITTEN_AT_ONCE, control, count, lease, report,
+    SessionConnection, WRITE_DEADLINE, WRITTEN_AT_ONCE, control, count, lease, report,
 };
 use crate::issuer::outgoing::{self, QueuedMessage};
 use crate::issuer::{Input, Outlet};
@@ -41,6 +41,20 @@ impl EdgeConnection {
     /// The protocol version of this connection. It is agreed before the connection has a boot.
     pub(super) fn protocol(&self) -> u16 {
         self.agreed.get().copied().unwrap_or(EDGE_PROTOCOL_FIRST)
+    }
+
+    /// Fails if the connection's protocol is older than the one that a message `needs`.
+    pub(super) fn require_protocol(
+        &self,
+        message: &str,
+        needs: u16,
+    ) -> Result<(), ProtocolViolation> {
+        match self.protocol() {
+            found if found < needs => Err(ProtocolViolation::Protocol(format!(
+                "{message} on a connection of protocol {found}: it needs protocol {needs}"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// The boot this connection serves, once it is known.
@@ -92,7 +106,12 @@ impl EdgeConnection {
             if let Some(before) = before {
                 sessions.remove(&(before.session, self.number));
             }
-            sessions.insert((bound.session, self.number), self.protocol());
+            let connection = SessionConnection {
+                boot: bound.boot,
+                protocol: self.protocol(),
+                lease: self.outlet.lease.clone(),
+            };
+            sessions.insert((bound.session, self.number), connection);
         }
         if let Some(before) = before {
             self.tell(Input::Disconnected(before.boot, self.number))

@@ -132,6 +132,7 @@ pub(super) fn name(message: &EdgeMessage) -> &'static str {
         EdgeMessage::Estimates(_) => "Estimates",
         EdgeMessage::DatedReport(..) => "DatedReport",
         EdgeMessage::Traffic(_) => "Traffic",
+        EdgeMessage::Relay(_) => "Relay",
     }
 }
 

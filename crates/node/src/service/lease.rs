@@ -1,8 +1,9 @@
 //! The Lease stream. It passes credential lookups, lease requests and replies to recalls to the
-//! issuer's task, in the order they arrive. Questions about seats go to [`seats`].
+//! issuer's task, in the order they arrive. Questions about seats go to [`seats`], and messages for
+//! other edges to [`relay`].
 
 use super::connection::{EdgeConnection, receive, write};
-use super::{ProtocolViolation, many_networks, seats};
+use super::{ProtocolViolation, many_networks, relay, seats};
 use crate::base::clock;
 use crate::issuer::Input;
 use crate::issuer::outgoing::QueuedMessage;
@@ -37,6 +38,7 @@ pub(super) async fn serve(
                 EdgeMessage::ManyNetworks(report) => {
                     many_networks::take(contact, report.0, &reports).await?;
                 }
+                EdgeMessage::Relay(message) => relay::take(contact, message).await?,
                 message => take(contact, message).await?,
             }
         }

@@ -19,12 +19,7 @@ pub(super) async fn take(
     reports: &mpsc::Sender<ManyNetworks>,
 ) -> Result<(), ProtocolViolation> {
     contact.bound().await?;
-    if contact.protocol() < EDGE_PROTOCOL_2 {
-        return Err(ProtocolViolation::Protocol(format!(
-            "ManyNetworks on a connection of protocol {}: it needs protocol {EDGE_PROTOCOL_2}",
-            contact.protocol()
-        )));
-    }
+    contact.require_protocol("ManyNetworks", EDGE_PROTOCOL_2)?;
     // This also keeps the command out of the log below cluster version 2.
     if contact.service.ledger.read().needs_many_networks(&report) {
         let _ = reports.try_send(report);

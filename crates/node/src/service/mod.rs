@@ -15,6 +15,7 @@ mod lease;
 pub(crate) mod limiter;
 mod many_networks;
 pub mod notices;
+mod relay;
 mod report;
 mod seats;
 pub(crate) mod traffic;
@@ -23,6 +24,7 @@ use crate::base::fatal::Fatal;
 use crate::base::pepper::Pepper;
 use crate::issuer::Input;
 use crate::issuer::confirmation::Confirmation;
+use crate::issuer::outgoing::Outgoing;
 use crate::machine::SharedLedger;
 use crate::raft::consensus::Proposer;
 use crate::raft::members::MEMBERS_MAX;
@@ -94,9 +96,8 @@ pub struct Service {
     pub counts: ServiceCounts,
     /// The connected edges.
     pub(crate) limiter: Mutex<ConnectionLimiter<Connection>>,
-    /// The protocol version of each connection that serves a session, by that session and the
-    /// connection's number.
-    pub(crate) sessions: Mutex<BTreeMap<(SessionId, u64), u16>>,
+    /// Each connection that serves a session, by that session and the connection's number.
+    pub(crate) sessions: Mutex<BTreeMap<(SessionId, u64), SessionConnection>>,
     /// The checks that edges have answered lately.
     pub(crate) traffic: Mutex<TrafficHistory>,
 }
@@ -104,18 +105,22 @@ pub struct Service {
 impl Service {
     /// The protocol version of a session's newest connection, or `None` if it has none.
     pub(crate) fn protocol_of(&self, session: SessionId) -> Option<u16> {
+        self.newest_connection(session).map(|it| it.protocol)
+    }
+
+    fn newest_connection(&self, session: SessionId) -> Option<SessionConnection> {
         let sessions = self.sessions();
         let newest = sessions
             .range((session, 0)..=(session, u64::MAX))
             .next_back();
-        newest.map(|(_, protocol)| *protocol)
+        newest.map(|(_, connection)| connection.clone())
     }
 
     pub(crate) fn traffic(&self) -> MutexGuard<'_, TrafficHistory> {
         self.traffic.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn sessions(&self) -> MutexGuard<'_, BTreeMap<(SessionId, u64), u16>> {
+    fn sessions(&self) -> MutexGuard<'_, BTreeMap<(SessionId, u64), SessionConnection>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -146,6 +151,15 @@ pub struct ServiceCounts {
 pub(crate) struct BoundSession {
     pub(crate) boot: Boot,
     pub(crate) session: SessionId,
+}
+
+/// What other connections need to know about one that serves a session.
+#[derive(Clone)]
+pub(crate) struct SessionConnection {
+    boot: Boot,
+    protocol: u16,
+    /// The queue of its Lease stream.
+    lease: Outgoing,
 }
 
 /// What an edge did that ends its connection.

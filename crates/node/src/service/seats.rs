@@ -24,12 +24,7 @@ pub(super) async fn take(
     claims: &mpsc::Sender<SeatAsk>,
 ) -> Result<(), ProtocolViolation> {
     contact.bound().await?;
-    if contact.protocol() < EDGE_PROTOCOL_2 {
-        return Err(ProtocolViolation::Protocol(format!(
-            "Seats on a connection of protocol {}: it needs protocol {EDGE_PROTOCOL_2}",
-            contact.protocol()
-        )));
-    }
+    contact.require_protocol("Seats", EDGE_PROTOCOL_2)?;
     if asks.len() > SEAT_ASKS_MAX {
         return Err(ProtocolViolation::Protocol(format!(
             "Seats with {} questions: expected at most {SEAT_ASKS_MAX}",

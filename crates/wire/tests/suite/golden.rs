@@ -640,6 +640,7 @@ fn what_edges_send() {
             EdgeMessage::Estimates(crate::golden_estimates::asks()),
             EdgeMessage::DatedReport(report(), crate::golden_edge_usage::date()),
             EdgeMessage::Traffic(crate::golden_edge_usage::totals()),
+            EdgeMessage::Relay(crate::golden_relay::messages().remove(0)),
         ],
     );
 }
@@ -739,6 +740,7 @@ fn what_nodes_send() {
             NodeMessage::Seats(crate::golden_seats::answers()),
             NodeMessage::Credentials(crate::golden_credentials::accepted()),
             NodeMessage::Estimates(crate::golden_estimates::answers()),
+            NodeMessage::Relay(crate::golden_relay::messages().remove(4)),
         ],
     );
 }

@@ -6,6 +6,7 @@ use crate::sim::wire::{Asker, Wire};
 use tollgate_core::base::ids::Slot;
 use tollgate_core::protocol::command::{Assign, Command};
 use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
+use tollgate_core::protocol::relay::RelayBody;
 
 impl Cluster {
     /// Loses the acknowledgements of all reports, until [`Cluster::heal`].
@@ -16,6 +17,13 @@ impl Cluster {
     /// Loses all requests for units that are not part of a lookup, until [`Cluster::heal`].
     pub fn lose_lease_requests(&mut self) {
         self.world.network.loses = Some(|it| matches!(it, Wire::ToNode(_, EdgeMessage::Lease(_))));
+    }
+
+    /// Loses the answers to the calls between edges, until [`Cluster::heal`].
+    pub fn lose_relayed_answers(&mut self) {
+        self.world.network.loses = Some(
+            |it| matches!(it, Wire::ToEdge(_, NodeMessage::Relay(it)) if matches!(it.body, RelayBody::Answer(_))),
+        );
     }
 
     /// Cuts an edge off from the node that issues for a customer, until [`Cluster::heal`].

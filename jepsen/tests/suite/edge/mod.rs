@@ -1,6 +1,7 @@
 //! Scripted tests of the real edge in virtual time.
 
 mod acme;
+mod any_edge;
 mod changes;
 mod estimates;
 mod guessing;

@@ -14,6 +14,7 @@ use crate::model::account::Name;
 use crate::planted::planted;
 use crate::protocol::command::{CloseSession, OpenSession, OpenSessionReply, Report, ReportReply};
 use crate::protocol::message::UNACKNOWLEDGED_MAX;
+use crate::protocol::relay::{RelayAnswer, RelayBody, Relayed};
 use crate::protocol::version::CLUSTER_VERSION_3;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -298,6 +299,28 @@ impl TableLayer {
             None if boot <= self.meta.last_boot => EdgeBoot::Fenced,
             None => EdgeBoot::NotYet,
         }
+    }
+
+    /// Decides where a node sends a message that the edge of session `from` has for another edge.
+    /// Returns the recipient's session and boot, and the message as the recipient gets it.
+    ///
+    /// A call to a session that has ended is answered at once, because its reservations have ended
+    /// too. A message to a session that this replica does not know yet is dropped.
+    #[must_use]
+    pub fn route_relayed(
+        &self,
+        from: SessionId,
+        mut message: Relayed,
+    ) -> Option<(SessionId, Boot, Relayed)> {
+        let boot_of = |id| Some(self.sessions.get(id).filter(|it| !it.closed)?.boot);
+        let (to, sender) = (message.peer, boot_of(from)?);
+        if let Some(boot) = boot_of(to) {
+            message.peer = from;
+            return Some((to, boot, message));
+        }
+        let is_call = !matches!(message.body, RelayBody::Answer(_));
+        message.body = RelayBody::Answer(RelayAnswer::Unknown);
+        (is_call && to <= self.meta.last_session).then_some((from, sender, message))
     }
 
     /// Of how many boots [`Self::edge_boot`] says that they are fenced. None comes back, so the

@@ -165,6 +165,13 @@ impl Links {
         self.nodes.connected().collect()
     }
 
+    /// The connected nodes that speak at least this protocol version.
+    pub(super) fn speaking(&self, protocol: u16) -> Vec<NodeId> {
+        let connected = self.nodes.connected();
+        let speaks = |node: &NodeId| self.protocol(*node) >= Some(protocol);
+        connected.filter(speaks).collect()
+    }
+
     /// Picks a connected node in rotation. It picks `except` only if there is no other.
     pub(super) fn any(&mut self, except: Option<NodeId>) -> Option<NodeId> {
         self.nodes.any(except)

@@ -5,6 +5,7 @@
     reason = "the tests print which case runs, and how long a change took"
 )]
 
+mod any_edge;
 mod api;
 mod hang_ups;
 mod identity;
@@ -13,7 +14,7 @@ mod routes;
 mod settling;
 mod streams;
 
-use super::client::{Response, bearer, request};
+use super::client::{Connection, Response, bearer, request};
 use super::setup::Setup;
 use super::upstream;
 use crate::process::{post, until};
@@ -123,6 +124,24 @@ fn call(front: SocketAddr, start: &str, key: &str, headers: &[&str]) -> Response
 fn send(edge: SocketAddr, endpoint: &str, body: &Value) -> (u16, Value) {
     let (status, answer) = post(&edge, &format!("/v1/{endpoint}"), &body.to_string()).unwrap();
     (status, serde_json::from_str(&answer).unwrap())
+}
+
+/// Like [`send`], with an `Idempotency-Key`.
+fn send_once(edge: SocketAddr, endpoint: &str, key: &str, body: &Value) -> (u16, Value) {
+    let (body, key) = (body.to_string(), format!("Idempotency-Key: {key}"));
+    let length = format!("content-length: {}", body.len());
+    let headers = ["content-type: application/json", &length, &key];
+    let mut connection = Connection::open(edge);
+    (connection.send(&format!("POST /v1/{endpoint}"), &headers)).write(&body);
+    let response = connection.response();
+    (response.status, response.json())
+}
+
+/// Repeats a call as a client does, while a busy machine makes the edge answer that it cannot tell.
+fn answered(mut call: impl FnMut() -> (u16, Value)) -> (u16, Value) {
+    let is_final =
+        |(status, body): &(u16, Value)| *status != 503 && body["reason"] != "unavailable";
+    until("an answer", || Some(call()).filter(is_final))
 }
 
 /// Like [`send`], for a request that must be answered with 200.

@@ -270,7 +270,13 @@ fn two_hundred_parallel_calls_through_envoy_and_two_edges_never_overspend_a_budg
         "port_value: 8082 }}\n              - endpoint: {{ address: {{ socket_address: {{ address: 127.0.0.1, port_value: {} }} }} }}",
         grpc.port()
     );
+    // Every settlement goes to the first edge, which must pass on those of the second.
+    let first = setup.grpc.to_string();
     let edits = [
+        (
+            "%DYNAMIC_METADATA(envoy.filters.http.ext_authz:edge)%",
+            &*first,
+        ),
         ("port_value: 8082 }", &*both),
         ("timeout: 5s", "timeout: 90s"),
     ];
