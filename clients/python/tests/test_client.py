@@ -2,6 +2,7 @@
 
 import asyncio
 import traceback
+from datetime import UTC, datetime
 
 import pytest
 from conftest import DEADLINE
@@ -27,6 +28,9 @@ def test_every_endpoint(edge):
             assert (await decided(lambda: client.check(**chat)))["customer"] == "acme"
             assert (await decided(lambda: client.check(**chat | {"credential": ""})))["reason"] == "credential_missing"
             assert (await decided(lambda: client.report(credential=edge.key, costs={"tokens": 3})))["allowed"]
+            work = {"credential": edge.key, "costs": {"tokens": 3}, "time": datetime.now(UTC).isoformat()}
+            assert (await client.report(**work, idempotency_key="job-1"))["allowed"]
+            assert (await client.report(**work, idempotency_key="job-1"))["repeated"]
             assert (await client.entitlements(edge.key))["scopes"] == ["orders:read"]
 
             held = (await decided(lambda: client.reserve(**chat)))["reservation"]
@@ -75,6 +79,8 @@ def test_only_a_call_that_the_edge_asks_for_is_repeated(serve):
     first, second = (attempts(lambda client: client.extend("r", ttl_ms=1), unreachable)[0] for _ in range(2))
     assert first == [first[0]] * 3 and first[0] not in (None, second[0])
     assert attempts(lambda client: client.settle("r"), unreachable, repeat_for=0) == ([None], False)
+    assert attempts(lambda client: client.report(idempotency_key="e1"), "report-unconfirmed") == (["e1"] * 3, True)
+    assert attempts(lambda client: client.report(), "report-unconfirmed") == ([None], False)
     assert attempts(lambda client: client.settle("r"), "busy") == ([None], False)
 
 

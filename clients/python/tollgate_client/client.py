@@ -9,11 +9,11 @@ from typing import Any, Self, Unpack, cast
 import anyio
 import httpx
 
-from .messages import CheckFields, Decision, Entitlements, Extended, RequestFields, Reserved, ReserveFields, Settled
+from .messages import CheckFields, Decision, Entitlements, Extended, ReportFields, Reserved, ReserveFields, Settled
 
 PROBLEM_JSON = "application/problem+json"
 # The problems after which a call is safe to repeat, and may then succeed.
-_REPEATED = ("/problems/reservation-unreachable",)
+_REPEATED = ("/problems/reservation-unreachable", "/problems/report-unconfirmed")
 
 
 class TollgateError(Exception):
@@ -74,9 +74,13 @@ class Client:
         """Decides one request, and counts it if it is allowed."""
         return cast(Decision, await self._call("/v1/check", fields))
 
-    async def report(self, **fields: Unpack[RequestFields]) -> Decision:
-        """Counts usage that has already happened."""
-        return cast(Decision, await self._call("/v1/report", fields))
+    async def report(self, *, idempotency_key: str | None = None, **fields: Unpack[ReportFields]) -> Decision:
+        """Counts usage that has already happened. Reports of a license with the same `idempotency_key` count once."""
+        if idempotency_key is None:
+            return cast(Decision, await self._call("/v1/report", fields))
+        if not re.fullmatch(r"[!-~]{1,255}", idempotency_key):
+            raise ValueError("`idempotency_key` must consist of 1 to 255 printable ASCII characters, without spaces.")
+        return cast(Decision, await self._call_again("/v1/report", fields, idempotency_key))
 
     async def reserve(self, **fields: Unpack[ReserveFields]) -> Reserved:
         """Holds units until `settle` or `release` is called, at any edge."""

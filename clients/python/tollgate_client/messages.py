@@ -28,6 +28,13 @@ class CheckFields(RequestFields, total=False):
     peek: bool
 
 
+class ReportFields(RequestFields, total=False):
+    """The body of a report."""
+
+    time: str
+    """When the work was admitted, in RFC 3339."""
+
+
 class ReserveFields(RequestFields, total=False):
     """The body of a reservation. Its costs are the most that the request can use."""
 
@@ -69,6 +76,7 @@ class Decision(TypedDict):
     revision: str
     stale_ms: int | None
     explain: NotRequired[list[str]]
+    repeated: NotRequired[bool]
 
 
 class Reserved(Decision):

@@ -8,7 +8,7 @@ export const PROBLEM_JSON = 'application/problem+json';
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
 /** The problems after which a call is safe to repeat, and may then succeed. */
-const REPEATED: unknown[] = ['/problems/reservation-unreachable'];
+const REPEATED: unknown[] = ['/problems/reservation-unreachable', '/problems/report-unconfirmed'];
 
 export type HeaderList = [name: string, value: string][];
 
@@ -89,9 +89,13 @@ export class Client {
     return this.#post('/v1/check', fields);
   }
 
-  /** Counts usage that has already happened. */
-  report(fields: api.RequestFields): Promise<api.Decision> {
-    return this.#post('/v1/report', fields);
+  /** Counts usage that has already happened. Reports of a license with the same `idempotencyKey` count once. */
+  async report(fields: api.ReportFields, { idempotencyKey }: { idempotencyKey?: string } = {}): Promise<api.Decision> {
+    if (idempotencyKey === undefined) return this.#post('/v1/report', fields);
+    if (!/^[!-~]{1,255}$/.test(idempotencyKey)) {
+      throw new TypeError('`idempotencyKey` must consist of 1 to 255 printable ASCII characters, without spaces.');
+    }
+    return this.#postAgain('/v1/report', fields, idempotencyKey);
   }
 
   /** Holds units until `settle` or `release` is called, at any edge. */

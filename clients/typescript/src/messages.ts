@@ -29,6 +29,12 @@ export interface CheckFields extends RequestFields {
   peek?: boolean;
 }
 
+/** The body of a report. */
+export interface ReportFields extends RequestFields {
+  /** When the work was admitted. A string must be in RFC 3339. */
+  time?: Date | string;
+}
+
 /** The body of a reservation. Its costs are the most that the request can use. */
 export interface ReserveFields extends RequestFields {
   ttl_ms?: number;
@@ -63,6 +69,8 @@ export interface Decision {
   revision: string;
   stale_ms: number | null;
   explain?: string[];
+  /** For a report that is in the ledger: true if an earlier call has counted it. */
+  repeated?: boolean;
 }
 
 /** The answer to a reservation. Both fields are null after a refusal and for a public route. */

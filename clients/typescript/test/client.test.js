@@ -107,6 +107,10 @@ test('the client reaches every endpoint', async () => {
   assert.equal((await decided(() => client.check(chat))).customer, 'acme');
   assert.equal((await decided(() => client.check({ ...chat, credential: '' }))).reason, 'credential_missing');
   assert.ok((await decided(() => client.report({ credential: edge.key, costs: { tokens: 3 } }))).allowed);
+  const work = { credential: edge.key, costs: { tokens: 3 }, time: new Date() };
+  assert.ok((await client.report(work, { idempotencyKey: 'job-1' })).allowed);
+  assert.ok((await client.report(work, { idempotencyKey: 'job-1' })).repeated);
+  await assert.rejects(client.report(work, { idempotencyKey: 'job\n1' }), /`idempotencyKey`/);
   assert.deepEqual((await client.entitlements(edge.key)).scopes, ['orders:read']);
 
   const { reservation } = await decided(() => client.reserve(chat));
@@ -141,6 +145,9 @@ test('only a call that the edge asks for is repeated', async (t) => {
   assert.deepEqual(first, Array(3).fill(first[0]));
   assert.ok(first[0] && first[0] !== second[0]);
   assert.deepEqual(await attempts((client) => client.settle('r'), unreachable, 0), [[null], false]);
+  const report = (options) => attempts((client) => client.report({}, options), 'report-unconfirmed');
+  assert.deepEqual(await report({ idempotencyKey: 'e1' }), [['e1', 'e1', 'e1'], true]);
+  assert.deepEqual(await report(), [[null], false]);
   assert.deepEqual(await attempts((client) => client.settle('r'), 'busy'), [[null], false]);
 });
 

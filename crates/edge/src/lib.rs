@@ -117,9 +117,10 @@ pub mod types {
     };
 }
 
-/// Internals for this workspace's tests and benchmarks. They may change at any time.
+/// Internals for this workspace's adapters, tests and benchmarks. They may change at any time.
 #[doc(hidden)]
 pub mod internals {
     pub use crate::driver::journal::{Journal, JournalEntry, Kept, KnownCluster};
+    pub use crate::handle::ReportError;
     pub use crate::shell::JournalFile;
 }

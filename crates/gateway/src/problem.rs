@@ -3,6 +3,7 @@
 //! A problem never quotes a credential or any other value from a request body.
 
 use http::{HeaderValue, Method, StatusCode, Uri, header};
+use tollgate_core::ledger::tables::report_keys::REPORT_KEYS_MAX;
 use tollgate_core::model::tariff::Denied;
 
 pub(crate) use tollgate_http::Problem;
@@ -44,6 +45,11 @@ pub(crate) fn invalid_costs(denied: &Denied) -> Problem {
     invalid_field(field, format!("`{field}` is invalid: {denied}."))
 }
 
+/// The same 422, if another edge or a node has found the mistake.
+pub(crate) fn costs_refused(why: &str) -> Problem {
+    invalid_field("costs", format!("`costs` is invalid: {why}."))
+}
+
 /// A 501 for a [`Checks`](tollgate_edge::Checks) that has only the basic operations.
 pub(crate) fn unsupported(what: &str) -> Problem {
     let detail = format!("This server does not support {what}.");
@@ -64,6 +70,37 @@ pub(crate) fn reservation_unreachable() -> Problem {
         taken effect. Repeat it, and give an extension the same Idempotency-Key each time.";
     let kind = "/problems/reservation-unreachable";
     try_again(kind, "Reservation unreachable", detail.to_owned())
+}
+
+/// A 503 for a report that the cluster has not confirmed.
+pub(crate) fn report_unconfirmed() -> Problem {
+    let detail = "The cluster did not confirm this report in time, so it may or may not be counted. \
+        If it has an Idempotency-Key, repeat it with the same key.";
+    try_again(
+        "/problems/report-unconfirmed",
+        "Report unconfirmed",
+        detail.to_owned(),
+    )
+}
+
+/// A 503 for a report whose key the cluster has no room to remember.
+pub(crate) fn too_many_reports() -> Problem {
+    let detail = format!(
+        "The cluster already remembers {REPORT_KEYS_MAX} reports, so this one was not counted. Send it \
+         again in the next hour, or without Idempotency-Key and `time`."
+    );
+    let (status, title) = (StatusCode::SERVICE_UNAVAILABLE, "Too many reports");
+    Problem::new(status, "/problems/too-many-reports", title, detail)
+}
+
+pub(crate) fn idempotency_mismatch() -> Problem {
+    let detail = "This Idempotency-Key was used for a different report of the same license, so this one \
+        was not counted. Use a new key for each piece of work.";
+    let (kind, title) = (
+        "/problems/idempotency-mismatch",
+        "The idempotency key is already in use",
+    );
+    Problem::new(StatusCode::CONFLICT, kind, title, detail)
 }
 
 fn try_again(kind: &'static str, title: &'static str, detail: String) -> Problem {

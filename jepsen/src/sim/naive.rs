@@ -180,6 +180,8 @@ impl Naive {
                 }
                 // The observer checks what edges make of seats, and how many the replicas have.
                 Command::Seats(_) => None,
+                // Only scripted tests make these.
+                Command::DirectReport(_) => None,
                 // No node of the simulator has a pepper.
                 Command::NamePepper(_)
                 | Command::Attendance(_)

@@ -8,13 +8,15 @@ use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, Incarnation, Revision, SessionId};
 use tollgate_core::base::tagged::{Advisory, Tagged};
 use tollgate_core::base::time::{Mono, Received};
-use tollgate_core::catalog::CallerRefusal;
+use tollgate_core::catalog::{CallerRefusal, ProvenKey};
 use tollgate_core::ledger::EdgeBoot;
+use tollgate_core::ledger::billing::direct::DirectStep;
 use tollgate_core::model::terms::REQUESTS;
 use tollgate_core::protocol::cluster_info::{ClusterInfo, MemberList};
 use tollgate_core::protocol::command::{
     CloseSession, Command, OpenSession, OpenSessionReply, Reply, Report, ReportReply,
 };
+use tollgate_core::protocol::direct_report::DirectReport;
 use tollgate_core::protocol::message::{
     ApiRoutes, EdgeMessage, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome, Sender,
     SessionAnswer,
@@ -250,6 +252,7 @@ impl World {
                     self.send_to_boot(number, to, NodeMessage::Relay(Tagged(message)));
                 }
             }
+            EdgeMessage::DirectReport(report) => self.take_direct_report(number, id, &report),
             _ if !is_current => {}
             EdgeMessage::Resolve(resolve) => self.resolve(number, id, &resolve),
             EdgeMessage::Lease(lease) => {
@@ -365,6 +368,37 @@ impl World {
         }
     }
 
+    /// Answers or proposes a direct report. Secrets are not checked.
+    fn take_direct_report(&mut self, number: usize, id: u64, report: &DirectReport) {
+        let (session, node) = (self.session_of(id), &self.nodes[number]);
+        let step = || {
+            let (ledger, now) = (&node.ledger, node.confirmed_time(node.mono(self.now))?);
+            let key = ProvenKey {
+                key: ledger.catalog().key(report.key.as_str())?.clone(),
+                secret_ends: None,
+            };
+            ledger.prepare_direct(session?.0, report, &key, now.max(ledger.time()))
+        };
+        match step() {
+            Some(DirectStep::Answer(answer)) => {
+                self.send_to_edge(id, NodeMessage::DirectReport(Box::new(Tagged(answer))));
+            }
+            Some(DirectStep::Propose(posting)) => {
+                let asker = Asker::Edge {
+                    connection: id,
+                    number: 0,
+                    about: None,
+                };
+                self.propose(
+                    number,
+                    asker,
+                    Command::DirectReport(Box::new(Tagged(posting))),
+                );
+            }
+            None => {}
+        }
+    }
+
     fn settle_report(
         &mut self,
         id: u64,
@@ -421,6 +455,7 @@ impl World {
     ) {
         let message = match reply {
             Reply::Seats(answers) => NodeMessage::Seats(answers),
+            Reply::DirectReport(answer) => NodeMessage::DirectReport(answer),
             _ if !self.end_proposal(id, number) => return,
             Reply::OpenSession(reply) => {
                 if let OpenSessionReply::Opened { session, boot, .. } = reply

@@ -55,6 +55,8 @@ impl Wire {
             | Self::ToEdge(id, N::Report(_) | N::Closed(_)) => (Stream::Report, Some(*id)),
             Self::ToNode(id, E::Resolve(_) | E::Lease(_) | E::Held(_) | E::Demand(_))
             | Self::ToNode(id, E::Seats(_) | E::Estimates(_) | E::ManyNetworks(_) | E::Relay(_))
+            | Self::ToNode(id, E::DirectReport(_))
+            | Self::ToEdge(id, N::DirectReport(_))
             | Self::ToEdge(id, N::Resolve(_) | N::Lease(_) | N::Shares(_))
             | Self::ToEdge(id, N::Seats(_) | N::Estimates(_) | N::Relay(_)) => {
                 (Stream::Lease, Some(*id))

@@ -70,6 +70,13 @@ impl LedgerTime {
     }
 }
 
+/// Reads a moment in RFC 3339, such as `2026-12-20T05:00:00Z`. It must not lie before 1970.
+#[must_use]
+pub fn parse_rfc3339(text: &str) -> Option<LedgerTime> {
+    let ms = text.parse::<jiff::Timestamp>().ok()?.as_millisecond();
+    ms.try_into().ok().map(LedgerTime)
+}
+
 impl fmt::Display for LedgerTime {
     /// As in `2026-12-20T05:00:00Z`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

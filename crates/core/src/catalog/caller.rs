@@ -1,13 +1,11 @@
 //! Resolves a key to its caller: the [`Principal`] and the [`CallerTerms`] that edges decide by.
 
+use super::former_callers::key_of_license;
 use super::{Catalog, name_in_accounts, switch};
 use crate::base::time::LedgerTime;
-use crate::model::account::{
-    AccountId, AccountParts, Environment, Name, Per, Subject, UNNAMED, WindowId,
-};
+use crate::model::account::{AccountId, AccountParts, Name, Per, Subject, UNNAMED, WindowId};
 use crate::model::calendar::Calendar;
 use crate::model::catalog::{Key, License, LicenseStatus, Limit, Plan, SecretCheck, SecretMac};
-use crate::model::key_details::license_key_id;
 use crate::model::principal::{Principal, PrincipalLimit};
 use crate::model::terms::{CallerTerms, Ending, REQUESTS};
 use crate::model::window::Window;
@@ -71,7 +69,7 @@ impl Catalog {
         )
     }
 
-    /// The caller of a check by license. It has no key record, and counts under [`license_key_id`].
+    /// The caller of a check by license. It has no key record, and counts under [`license_key_id`](crate::model::key_details::license_key_id).
     ///
     /// # Errors
     /// Returns a [`CallerRefusal`] if the license cannot be used now. Below cluster version 2 the ledger
@@ -84,14 +82,7 @@ impl Catalog {
         if !self.is_version_2() {
             return Err(CallerRefusal::Invalid);
         }
-        let key = Key {
-            id: license_key_id(license),
-            license: license.clone(),
-            environment: Environment::Live,
-            secrets: Vec::new(),
-            revoked_at: None,
-        };
-        self.caller_until(&key, None, time)
+        self.caller_until(&key_of_license(license), None, time)
     }
 
     /// A principal that names a key and has no limits, whatever the state of the key and its license.
@@ -171,15 +162,12 @@ impl Catalog {
             valid_until: end.map(|(at, _)| at),
             ..self.endless_principal(key, license, plan, time)
         };
-        let meters = self.meters().filter(|meter| meter.id.as_str() != REQUESTS);
         let mut terms = CallerTerms {
-            plan: self.plan_terms(plan).clone(),
-            meters: meters.map(|meter| meter.id.clone()).collect(),
             credited: self.credited_quotas(key, license, plan),
             allow_ip: restrictions.allow_ip.clone(),
             ending: end.map(|(_, ending)| ending).unwrap_or_default(),
             status: Some(license.status).filter(|status| *status != LicenseStatus::Active),
-            verifier: None,
+            ..self.terms_of_plan(plan)
         };
         if let Some(scopes) = &restrictions.scopes {
             terms.plan.scopes.retain(|scope| scopes.contains(scope));
@@ -187,8 +175,18 @@ impl Catalog {
         Ok((principal, terms))
     }
 
+    /// The terms that all callers on a plan have.
+    pub(super) fn terms_of_plan(&self, plan: &Plan) -> CallerTerms {
+        let meters = self.meters().filter(|meter| meter.id.as_str() != REQUESTS);
+        CallerTerms {
+            plan: self.plan_terms(plan).clone(),
+            meters: meters.map(|meter| meter.id.clone()).collect(),
+            ..CallerTerms::default()
+        }
+    }
+
     /// The principal of a key, without its `valid_until`.
-    fn endless_principal(
+    pub(super) fn endless_principal(
         &self,
         key: &Key,
         license: &License,

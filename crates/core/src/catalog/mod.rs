@@ -25,6 +25,7 @@ mod copy;
 mod credentials;
 pub mod expiries;
 pub mod file;
+mod former_callers;
 pub mod idempotency;
 mod index;
 mod key_import;
@@ -39,11 +40,13 @@ mod warnings;
 
 pub use caller::CallerRefusal;
 pub use changes::{CHANGED_CUSTOMERS_MAX, CHANGES_MAX};
+pub use former_callers::ProvenKey;
 pub(crate) use index::pin_of;
 pub use key_import::ImportPlan;
 pub use licensing::RoutesMeta;
 pub use overage::QuotaTerms;
 pub use standing::LicenseRecord;
+pub(crate) use standing::is_stopped;
 
 // The supported API names these types by this path too. This workspace imports them from `model`.
 pub use crate::model::catalog::{self as model, Allowance, LicenseStatus, Overage, Pace, Quota};

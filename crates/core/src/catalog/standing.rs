@@ -25,6 +25,18 @@ pub struct LicenseRecord {
     /// The latest end of the license or of an override that has taken effect.
     #[serde(skip_serializing_if = "is_default")]
     pub ended_through: Option<LedgerTime>,
+    /// When the license was suspended or cancelled, while it has one of those statuses. It is recorded
+    /// from cluster version 4 on.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stopped_at: Option<LedgerTime>,
+}
+
+/// True for a status that allows no use.
+pub(crate) fn is_stopped(status: LicenseStatus) -> bool {
+    match status {
+        LicenseStatus::Active | LicenseStatus::Trialing | LicenseStatus::PastDue => false,
+        LicenseStatus::Suspended | LicenseStatus::Cancelled => true,
+    }
 }
 
 impl LicenseRecord {
@@ -64,11 +76,7 @@ impl LicenseRecord {
 
     /// True if a license with this record allows use.
     pub(super) fn allows_use(&self, license: &License) -> bool {
-        let is_usable = match license.status {
-            LicenseStatus::Active | LicenseStatus::Trialing | LicenseStatus::PastDue => true,
-            LicenseStatus::Suspended | LicenseStatus::Cancelled => false,
-        };
-        is_usable && !self.has_ended(self.end().map(|(at, _)| at))
+        !is_stopped(license.status) && !self.has_ended(self.end().map(|(at, _)| at))
     }
 
     /// The amount that overrides a limit at present.

@@ -112,6 +112,7 @@ impl Ledger {
             Command::Position(c) => Reply::Position(self.position(c)),
             Command::Report(c) => Reply::Report(self.report(c, None)),
             Command::DatedReport(c, date) => Reply::Report(self.report(c, Some(date.happened))),
+            Command::DirectReport(c) => Reply::DirectReport(Box::new(Tagged(self.post_direct(c)))),
             Command::CloseSession(c) => Reply::CloseSession(self.close_session(c)),
             Command::Tick => {
                 self.tick();
@@ -150,6 +151,7 @@ impl Ledger {
     /// Does a bounded amount of the work that the passing of time brings.
     fn tick(&mut self) {
         self.retire_sessions();
+        self.forget_expired_reports();
         self.retire_usage();
         self.fold_usage();
         self.tick_billing();
@@ -174,6 +176,7 @@ impl Ledger {
     #[must_use]
     pub fn retention_is_behind(&self) -> bool {
         self.has_old_sessions()
+            || self.expired_reports().next().is_some()
             || self.has_old_usage()
             || self.has_due_windows()
             || self.billing_is_behind()
@@ -202,6 +205,7 @@ impl Ledger {
             self.pepper.digest(),
             self.sessions.digest(),
             self.cluster_id.digest(),
+            self.report_keys.digest(),
             self.seats.records.digest(),
             self.accounts.digest(),
             self.tallies.digest(),

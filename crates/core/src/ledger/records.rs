@@ -19,6 +19,7 @@ use super::tables::cluster_id::ClusterIdEntry;
 use super::tables::delivery::{DeliveryKey, DeliveryRecord};
 use super::tables::events::Event;
 use super::tables::key_activity::LastSeen;
+use super::tables::report_keys::{SeenReport, SeenReportId};
 use super::tables::seats::Seat;
 use super::tables::sessions::Session;
 use super::tables::slots::{NodeEntry, SlotEntry};
@@ -82,6 +83,8 @@ pub enum RecordKey {
     Billing(Box<BillingKey>),
     /// A record about sinks, webhooks or expiry notices.
     Delivery(DeliveryKey),
+    /// A direct report that was counted within the last day.
+    SeenReport(SeenReportId),
 }
 
 /// A record.
@@ -131,6 +134,8 @@ pub enum Record {
     Billing(Box<Tagged<BillingRecord>>),
     /// See [`RecordKey::Delivery`].
     Delivery(Box<DeliveryRecord>),
+    /// See [`RecordKey::SeenReport`].
+    SeenReport(Tagged<SeenReport>),
 }
 
 impl From<BillingKey> for RecordKey {
@@ -220,6 +225,8 @@ impl Ledger {
         keys.extend(last_use.map(RecordKey::LastUse));
         let many_networks = self.key_activity.many_networks.take_dirty().into_iter();
         keys.extend(many_networks.map(RecordKey::ManyNetworks));
+        let reports = self.report_keys.take_dirty().into_iter();
+        keys.extend(reports.map(RecordKey::SeenReport));
         keys
     }
 
@@ -249,6 +256,7 @@ impl Ledger {
             RecordKey::Delivery(key) => self
                 .delivery_record(key)
                 .map(|it| Record::Delivery(Box::new(it))),
+            RecordKey::SeenReport(id) => self.report_keys.get(id).cloned().map(Record::SeenReport),
             RecordKey::LastUse(id) => {
                 let last = self.key_activity.last_use.get(id);
                 last.cloned().map(Record::LastUse)
@@ -365,6 +373,11 @@ impl Ledger {
             self.delivery_records()
                 .map(|(k, v)| (RecordKey::Delivery(k), Record::Delivery(Box::new(v)))),
         )
+        .chain(
+            self.report_keys
+                .iter()
+                .map(|(k, v)| (RecordKey::SeenReport(*k), Record::SeenReport(v.clone()))),
+        )
     }
 
     /// A ledger from all its records, in any order. Stops at a meta record of a later version:
@@ -435,6 +448,7 @@ impl Ledger {
                 (RecordKey::ManyNetworks(id), Record::ManyNetworks(v)) => {
                     ledger.key_activity.many_networks.put(id, v);
                 }
+                (RecordKey::SeenReport(id), Record::SeenReport(v)) => ledger.report_keys.put(id, v),
                 (key, _) => return Err(RestoreError::Kind(key)),
             }
         }

@@ -13,6 +13,7 @@ use crate::model::catalog::PepperId;
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::cluster_info::ClusterId;
 use crate::protocol::delivery::DeliveryReport;
+use crate::protocol::direct_report::{DirectAnswer, DirectPosting};
 use crate::protocol::losses::Losses;
 use crate::protocol::report_date::ReportDate;
 use crate::protocol::seats::{SeatAnswers, SeatAsks};
@@ -69,6 +70,8 @@ pub enum Command {
     DatedReport(Report, Tagged<ReportDate>),
     /// The leader has sent items to a sink or webhook. This needs cluster version 3.
     Delivery(Box<Tagged<DeliveryReport>>),
+    /// Counts one report of an application, at most once. This needs cluster version 4.
+    DirectReport(Box<Tagged<DirectPosting>>),
 }
 
 /// See [`Command::ManyNetworks`].
@@ -265,6 +268,8 @@ pub enum Reply {
     Noted,
     /// To [`Command::Seats`].
     Seats(Tagged<SeatAnswers>),
+    /// To [`Command::DirectReport`].
+    DirectReport(Box<Tagged<DirectAnswer>>),
 }
 
 /// Answer to [`OpenNode`].

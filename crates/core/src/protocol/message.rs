@@ -16,6 +16,7 @@ use crate::model::principal::Principal;
 use crate::model::share::Share;
 use crate::model::terms::CallerTerms;
 use crate::protocol::command::{ManyNetworks, Report, ReportReply};
+use crate::protocol::direct_report::{DirectAnswer, DirectReport};
 use crate::protocol::estimates::{EstimateAsks, Estimates};
 use crate::protocol::relay::Relayed;
 use crate::protocol::report_date::ReportDate;
@@ -363,6 +364,8 @@ pub enum EdgeMessage {
     Traffic(Advisory<CheckTotals>),
     /// A message for another edge, on the Lease stream. It needs protocol 4.
     Relay(Tagged<Relayed>),
+    /// One report of an application, on the Lease stream. It needs protocol 4.
+    DirectReport(Box<Tagged<DirectReport>>),
 }
 
 /// The ledger's reply to a report or to the closing of a session. It names the session, because the
@@ -448,6 +451,8 @@ pub enum NodeMessage {
     Estimates(Tagged<Estimates>),
     /// A message from another edge, on the Lease stream. It needs protocol 4.
     Relay(Tagged<Relayed>),
+    /// Answer to `DirectReport`.
+    DirectReport(Box<Tagged<DirectAnswer>>),
 }
 
 /// Some of the catalog's routes. A node sends all of them, in consecutive messages on the Control

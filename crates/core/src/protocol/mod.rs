@@ -12,6 +12,7 @@ pub mod command;
 pub mod credentials;
 pub mod credit;
 pub mod delivery;
+pub mod direct_report;
 pub mod estimates;
 pub mod item;
 pub mod losses;

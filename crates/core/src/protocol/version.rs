@@ -28,7 +28,7 @@ pub const EDGE_PROTOCOL_2: u16 = 2;
 /// The edge protocol whose reports say when the usage happened.
 pub const EDGE_PROTOCOL_3: u16 = 3;
 
-/// The edge protocol of release 0.3.0. Nodes pass calls on between edges.
+/// The edge protocol of release 0.3.0. Nodes pass calls on between edges, and take direct reports.
 pub const EDGE_PROTOCOL_4: u16 = 4;
 
 /// The newest edge protocol that this build speaks.

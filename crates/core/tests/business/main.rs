@@ -10,6 +10,7 @@ mod access;
 mod approval_effects;
 mod dated_reports;
 mod delivery;
+mod direct_reports;
 mod idempotency;
 mod memory;
 mod resources;

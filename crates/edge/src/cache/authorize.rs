@@ -232,6 +232,13 @@ impl PrincipalCache {
         routes.as_ref()?.find(method, path).ok().cloned()
     }
 
+    /// The route of usage that has happened already, if it has one.
+    pub(crate) fn route_of_report(&self, request: &Request<'_>) -> Option<Arc<Route>> {
+        let routes = self.routes.load();
+        let route = route_of(routes.as_ref()?, request, Operation::Record);
+        route.ok()?.cloned()
+    }
+
     /// Replaces the routes.
     pub(crate) fn set_routes(&self, router: Router) {
         let has_routes = !router.routes().is_empty();

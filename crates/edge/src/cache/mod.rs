@@ -176,6 +176,8 @@ pub(crate) struct PrincipalCache {
     known: AtomicU64,
     /// False if no known caller can be admitted on a stale cache. Only the driver writes it.
     admits_when_stale: AtomicBool,
+    /// True if the cluster is known to take no direct reports.
+    lacks_direct_reports: AtomicBool,
     /// For each slot, whether its issuer is silent.
     silent: Box<[AtomicBool]>,
 }
@@ -204,6 +206,7 @@ impl PrincipalCache {
             acted: AtomicU64::new(0),
             known: AtomicU64::new(0),
             admits_when_stale: AtomicBool::new(false),
+            lacks_direct_reports: AtomicBool::new(false),
             silent: Slot::all().map(|_| AtomicBool::new(false)).collect(),
         };
         planted!(stale_view_trusted, {

@@ -6,7 +6,9 @@ use super::{Found, MissKind, Operation, PrincipalCache};
 use crate::api::{Reason, Request};
 use crate::base::clock;
 use crate::principal::credential::Hash;
-use crate::principal::{CachedPrincipal, Caller, Charge, ChargePolicy, LimitMask, Reserved};
+use crate::principal::{
+    CachedPrincipal, Caller, Charge, ChargePolicy, LimitMask, Reserved, Unleased,
+};
 use std::sync::atomic::Ordering;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::base::time::Mono;
@@ -110,6 +112,14 @@ impl PrincipalCache {
         let idle = principal.limits.idle_throttles(charge);
         self.owe_rates(principal, &charge.without(idle));
         self.open.load(Ordering::SeqCst) && self.force(principal, charge, LimitMask::ALL)
+    }
+
+    /// Counts usage against its rates alone, because the ledger has counted it already.
+    pub(crate) fn add_to_rates(&self, principal: &CachedPrincipal, charge: &Charge) {
+        let idle = principal.limits.idle_throttles(charge);
+        self.owe_rates(principal, &charge.without(idle));
+        // This makes the driver look at the caller's cells.
+        (self.reservations.extra).add(&principal.caller, &Charge::default(), Unleased::new());
     }
 
     /// Counts usage that has happened against its rates, unless their issuer is unreachable. A debt

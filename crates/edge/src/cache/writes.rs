@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use tollgate_core::base::ids::{Revision, Slot};
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::identity::AcceptedCredentials;
+use tollgate_core::protocol::version::CLUSTER_VERSION_4;
 
 impl PrincipalCache {
     pub(crate) fn hash(&self, credential: &str) -> Hash {
@@ -27,6 +28,16 @@ impl PrincipalCache {
         if accepted.revision >= self.accepted.load().revision {
             self.accepted.store(Arc::new(accepted));
         }
+    }
+
+    /// Records the highest cluster version that a connected node has named.
+    pub(crate) fn set_cluster_version(&self, version: u32) {
+        (self.lacks_direct_reports).store(version < CLUSTER_VERSION_4, Ordering::Relaxed);
+    }
+
+    /// True if the cluster's version is known, and is too old for direct reports.
+    pub(crate) fn lacks_direct_reports(&self) -> bool {
+        self.lacks_direct_reports.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_open(&self, open: bool) {

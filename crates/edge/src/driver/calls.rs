@@ -5,7 +5,9 @@ use super::{Output, ms};
 use futures_channel::oneshot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::Mono;
+use tollgate_core::protocol::direct_report::{DirectRefusal, DirectReport, Receipt};
 use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_core::protocol::version::EDGE_PROTOCOL_4;
 
@@ -22,6 +24,20 @@ pub(crate) trait Question {
     fn number(&self) -> u64;
     /// The message to send after the question has waited this long.
     fn message(&self, waited_ms: u64) -> EdgeMessage;
+}
+
+impl Question for DirectReport {
+    type Answer = Result<Receipt, DirectRefusal>;
+    /// A repeat can cost a log entry, so it waits for a slow commit.
+    const REPEAT_MS: u64 = 750;
+
+    fn number(&self) -> u64 {
+        self.call
+    }
+
+    fn message(&self, _: u64) -> EdgeMessage {
+        EdgeMessage::DirectReport(Box::new(Tagged(self.clone())))
+    }
 }
 
 /// A question from a handle.

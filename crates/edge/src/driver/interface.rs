@@ -16,6 +16,7 @@ use tollgate_core::model::account::AccountId;
 use tollgate_core::model::subject::Named;
 use tollgate_core::protocol::cluster_info::ClusterInfo;
 use tollgate_core::protocol::command::ManyNetworks;
+use tollgate_core::protocol::direct_report::DirectReport;
 use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
 use tollgate_core::protocol::relay::Relayed;
 use tollgate_core::protocol::seats::SeatIntent;
@@ -64,7 +65,9 @@ pub(crate) enum DriverRequest {
     /// Tell the cluster that a key is used from many networks.
     ManyNetworks(ManyNetworks),
     /// Pass a call on to another edge.
-    Relay(ClusterCall<Relayed>),
+    Relay(Box<ClusterCall<Relayed>>),
+    /// Have the ledger count a report.
+    DirectReport(Box<ClusterCall<DirectReport>>),
     /// Shut down gracefully.
     Close {
         deadline: Duration,
@@ -88,6 +91,7 @@ impl DriverRequest {
             | Self::Unused { .. }
             | Self::ManyNetworks(_)
             | Self::Relay(_)
+            | Self::DirectReport(_)
             | Self::Close { .. } => None,
         }
     }

@@ -18,6 +18,7 @@
 //! | [`SeatClaims`] | Claims and renews seats. |
 //! | [`EstimateQuestions`] | Asks what is left of limits. |
 //! | [`Relay`] | Passes calls about reservations between edges. |
+//! | [`Calls`] | Repeats direct reports until the ledger has them. |
 //! | [`Passes`] | Collects usage from the cells and measures demand. |
 //! | [`Reports`] | Journals usage and reports it. |
 //! | [`GracefulClose`] | Orders the steps of a graceful shutdown. |
@@ -42,7 +43,7 @@ mod session;
 pub(crate) mod testing;
 
 pub(crate) use callers::Asker;
-pub(crate) use calls::ClusterCall;
+pub(crate) use calls::{ClusterCall, Question};
 pub(crate) use interface::{ANSWERS_MS, DriverReply, DriverRequest, NodeAddresses, Output, Wake};
 pub use interface::{Arrival, LinkEvent, LinkOutput};
 pub(crate) use links::hello;
@@ -52,6 +53,7 @@ use crate::api::config::EdgeConfig;
 use crate::api::status::{Left, Status, TrafficCounts};
 use crate::cache::PrincipalCache;
 use callers::{Callers, Context};
+use calls::Calls;
 use catalog::CatalogView;
 use closing::{ClosingStep, GracefulClose};
 use estimates::EstimateQuestions;
@@ -68,7 +70,9 @@ use session::{OwnSession, SessionNews};
 use std::sync::Arc;
 use std::time::Duration;
 use tollgate_core::base::ids::{Boot, NodeId, Revision};
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::Mono;
+use tollgate_core::protocol::direct_report::DirectReport;
 use tollgate_core::protocol::message::NodeMessage;
 use tollgate_core::protocol::version::CLUSTER_VERSION_3;
 
@@ -95,6 +99,7 @@ pub(crate) struct Driver {
     seats: SeatClaims,
     estimates: EstimateQuestions,
     relay: Relay,
+    direct_reports: Calls<DirectReport>,
     passes: Passes,
     reports: Reports,
     closing: Option<GracefulClose>,
@@ -126,6 +131,7 @@ impl Driver {
             seats: SeatClaims::default(),
             estimates: EstimateQuestions::default(),
             relay: Relay::new(cache.clone(), ms(config.cold_deadline)),
+            direct_reports: Calls::new(),
             passes: Passes::new(kept.is_some().then(|| ms(config.journal_interval))),
             reports: Reports::new(config, kept.is_some()),
             session: OwnSession::new(seed, kept, cache.clone()),
@@ -202,7 +208,8 @@ impl Driver {
                     self.links.report_many_networks(&report);
                 }
             }
-            DriverRequest::Relay(call) => self.relay.ask(now, call, &self.links),
+            DriverRequest::Relay(call) => self.relay.ask(now, *call, &self.links),
+            DriverRequest::DirectReport(call) => self.direct_reports.add(now, *call),
             DriverRequest::Close { deadline, done } => {
                 self.cache.set_open(false);
                 self.callers.drop_held_lookups();
@@ -280,6 +287,7 @@ impl Driver {
             .or_else(|| self.seats.poll_reply())
             .or_else(|| self.estimates.poll_reply())
             .or_else(|| self.relay.poll_output())
+            .or_else(|| self.direct_reports.poll_output())
             .or_else(|| self.reports.poll_write())
             .or_else(|| self.status.0.take().map(Output::Status))
             .or_else(|| self.closing.as_mut()?.poll_stopped())
@@ -334,6 +342,10 @@ impl Driver {
             }
             NodeMessage::Relay(message) => {
                 (self.relay).handle_message(now, node, message.0, &mut self.links);
+            }
+            NodeMessage::DirectReport(answer) => {
+                let Tagged(answer) = *answer;
+                (self.direct_reports).handle_answer(answer.call, answer.outcome);
             }
             NodeMessage::Routes { index, routes } => {
                 self.leases.handle_routes(now, &routes);
@@ -558,6 +570,7 @@ impl Driver {
         let is_running = self.session.boot().is_some() && self.closing.is_none();
         let cells = (&mut self.leases, &mut self.rates);
         self.relay.pump(now, is_running, cells, &mut self.links);
+        self.direct_reports.pump(now, is_running, &mut self.links);
         if let Some(boot) = self.session.boot() {
             let is_empty = self.callers.is_empty() && self.seats.is_empty();
             self.catalog.ask_for_changes(now, is_empty, &mut self.links);
@@ -585,6 +598,7 @@ impl Driver {
         }
         self.timeout = self.timeout.min(self.passes.due_at());
         self.timeout = self.timeout.min(self.relay.due_at());
+        self.timeout = self.timeout.min(self.direct_reports.due_at());
         if self.is_waiting() {
             self.timeout = self.timeout.min(now.plus_ms(BUSY_TICK_MS));
         }

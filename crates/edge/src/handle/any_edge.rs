@@ -5,7 +5,7 @@
 use super::Edge;
 use crate::cache::reservations::ReservationId;
 use crate::cache::settling::TicketHandler;
-use crate::driver::{ClusterCall, DriverRequest};
+use crate::driver::{ClusterCall, DriverRequest, Question};
 use crate::shell::time;
 use futures_channel::oneshot;
 use std::sync::Arc;
@@ -16,8 +16,9 @@ use tollgate_core::protocol::relay::{
     RELAYED_BYTES_MAX, RelayAnswer, RelayBody, Relayed, ReservationAction, TicketReport,
 };
 
-/// The time for the way to another edge and back, in addition to that edge's own wait for units.
-const RELAY_WAIT: Duration = Duration::from_secs(1);
+/// How much longer than `cold_deadline` a call to the cluster may take. Another edge may spend all of
+/// that deadline waiting for units.
+const ROUND_TRIP_WAIT: Duration = Duration::from_secs(1);
 /// How long a ticket is offered to its edge. A gateway does not repeat it, so this outlasts a restart
 /// of the nodes.
 const TICKET_WAIT: Duration = Duration::from_secs(60);
@@ -43,8 +44,7 @@ impl Edge {
                 key.get_or_insert_with(|| self.cache.reservations.draw());
             }
             let body = RelayBody::Reservation { number, action };
-            let patience = self.cold_deadline.saturating_add(RELAY_WAIT);
-            return self.relay(home, body, patience).await;
+            return self.relay(home, body, self.patience()).await;
         }
         let call = match self.cache.begin_action(id, action) {
             Ok(call) => call,
@@ -92,13 +92,29 @@ impl Edge {
         if message.size_bytes() > RELAYED_BYTES_MAX - 1024 {
             return Some(RelayAnswer::InvalidCosts("it is too long".to_owned()));
         }
+        self.call_cluster(DriverRequest::Relay, message.0, patience)
+            .await
+    }
+
+    /// How long an application's call waits for the cluster.
+    pub(super) fn patience(&self) -> Duration {
+        self.cold_deadline.saturating_add(ROUND_TRIP_WAIT)
+    }
+
+    /// Has the driver repeat a question until it is answered or `patience` is over.
+    pub(super) async fn call_cluster<Q: Question>(
+        &self,
+        request: fn(Box<ClusterCall<Q>>) -> DriverRequest,
+        question: Q,
+        patience: Duration,
+    ) -> Option<Q::Answer> {
         let (answer, answered) = oneshot::channel();
-        let request = DriverRequest::Relay(ClusterCall {
-            question: message.0,
+        let call = ClusterCall {
+            question,
             patience,
             answer,
-        });
-        self.driver.try_send(request).ok()?;
+        };
+        self.driver.try_send(request(Box::new(call))).ok()?;
         time::timeout(patience, answered).await?.ok()
     }
 }

@@ -17,6 +17,7 @@ mod in_flight;
 mod interim;
 mod miss;
 mod remote_grants;
+mod report;
 mod seats;
 mod settle;
 mod slow_path;
@@ -31,6 +32,7 @@ pub use decision::Decision;
 pub use fake::FakeEdge;
 pub use in_flight::InFlight;
 pub use interim::Interim;
+pub use report::ReportError;
 
 use crate::api::config::EdgeConfig;
 use crate::api::status::{Left, SessionState, Status};

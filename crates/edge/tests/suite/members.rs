@@ -2,10 +2,11 @@
 
 use crate::world::{DEADLINE, World, allow, limit, name, open_session, ready, until};
 use tollgate_core::base::ids::{NodeId, Slot};
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::Per;
 use tollgate_core::protocol::relay::{RelayAnswer, ReservationAction::Release};
-use tollgate_edge::internals::Journal;
-use tollgate_edge::{CheckRequest, Edge};
+use tollgate_edge::internals::{Journal, ReportError};
+use tollgate_edge::{CheckRequest, Edge, Request};
 
 /// Waits until the edge dials exactly these nodes and is connected to all of them.
 async fn connects_to(edge: &Edge, expected: &[u64]) {
@@ -189,4 +190,17 @@ async fn with_older_nodes_a_reservation_is_known_only_at_its_own_edge() {
         matches!(answer, Some(RelayAnswer::Done { .. })),
         "{answer:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_older_nodes_a_report_counts_without_its_key_and_takes_no_time() {
+    let world = World::with_nodes(1);
+    let key = customer(&world, "acme");
+    let (edge, request) = (ready(world.config("a")).await, Request::new(&key));
+    let (decision, receipt) = edge.on(&request).report(Some("e1"), None).await.unwrap();
+    assert_eq!((decision.is_allowed(), receipt), (true, None));
+    let dated = edge.on(&request).report(None, Some(LedgerTime(1))).await;
+    assert_eq!(dated.err(), Some(ReportError::Unsupported));
+    assert!(edge.close(DEADLINE).await.is_nothing());
+    assert_eq!(world.state().used(), 1);
 }

@@ -795,7 +795,10 @@ impl State {
                 issuer.handle_held(now, &self.ledger, &held);
                 None
             }
-            EdgeMessage::DatedReport(..) | EdgeMessage::Traffic(_) | EdgeMessage::Relay(_) => {
+            EdgeMessage::DatedReport(..)
+            | EdgeMessage::Traffic(_)
+            | EdgeMessage::Relay(_)
+            | EdgeMessage::DirectReport(_) => {
                 panic!("a message of a later protocol was sent to a node of an older protocol")
             }
             EdgeMessage::Report(report) => {

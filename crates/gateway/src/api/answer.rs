@@ -6,6 +6,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::{Serialize, Serializer};
 use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::protocol::direct_report::Receipt;
 use tollgate_edge::Decision;
 
 /// The answer to a check, a reservation or a report.
@@ -33,6 +34,9 @@ pub(super) struct CheckResponse<'a> {
     detail: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     explain: Option<Vec<String>>,
+    /// For a report that is in the ledger: true if an earlier call has counted it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeated: Option<bool>,
 }
 
 struct LimitsBody<'a>(&'a Decision);
@@ -91,7 +95,16 @@ impl<'a> CheckResponse<'a> {
             route: decision.route().map(|route| &route.id),
             detail: (!decision.is_allowed()).then(|| rules.detail(decision)),
             explain: (explain == Some(true)).then(|| decision.explain()),
+            repeated: None,
         })
+    }
+
+    /// Adds what the ledger has said about a report. The decision does not know a caller that has ended.
+    pub(super) fn add_receipt(&mut self, receipt: &'a Receipt) {
+        let billed = &receipt.billed;
+        (self.customer, self.license) = (Some(&billed.customer), Some(&billed.license));
+        (self.plan, self.environment) = (Some(&billed.plan), Some(billed.environment));
+        (self.overage, self.repeated) = (receipt.overage.as_ref(), Some(receipt.is_repeat));
     }
 }
 

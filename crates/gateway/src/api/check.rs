@@ -1,8 +1,7 @@
-//! `POST /v1/check`, which decides on a request, and `POST /v1/report`, which records usage that
-//! has already happened.
+//! `POST /v1/check`, which decides on a request, and the fields that it shares with other endpoints.
 //!
 //! Every decision is a 200, including a refusal. A problem is returned only if the edge could not
-//! be asked. Reservations are in `reserve.rs`.
+//! be asked. Reservations are in `reserve.rs`, and reports in `report.rs`.
 
 use super::answer::{CheckResponse, json};
 use super::body::{self, Costs, JsonBody, OnlyNull};
@@ -67,7 +66,7 @@ impl ParsedCheck<'_> {
         Ok(self.request())
     }
 
-    fn request(&self) -> Request<'_> {
+    pub(super) fn request(&self) -> Request<'_> {
         let mut request = self.request;
         request.costs = &self.costs;
         request.attributes = &self.attributes;
@@ -271,12 +270,13 @@ request_body! {
 request_body! {
     /// The body of `POST /v1/report`.
     struct ReportBody {
+        pub(super) time: Option<String>,
         #[serde(default, rename = "peek")]
         _peek: OnlyNull,
         #[serde(default, rename = "ttl_ms")]
         _ttl_ms: OnlyNull,
     }
-    hints: []
+    hints: [("time", "a time in RFC 3339 within the last 35 days, such as 2027-01-31T23:59:00Z")]
 }
 
 request_body! {
@@ -336,28 +336,11 @@ pub(crate) async fn check<E: Checks>(
     )?))
 }
 
-pub(crate) async fn report<E: Checks>(
-    State(state): State<Arc<AppState<E>>>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Problem> {
-    let bytes = body::read(&state, &headers, body).await?;
-    let body: ReportBody<'_> = body::parse(&bytes)?;
-    let asked = body.request(&state, &headers, Purpose::Report).await?;
-    let decision = decide(&state, &asked.request(), CheckQuestion::Record).await?;
-    Ok(json(&CheckResponse::new(
-        &decision,
-        &state.rules,
-        body.explain,
-    )?))
-}
-
 /// What to ask the edge about a request.
 #[derive(Clone, Copy)]
 pub(super) enum CheckQuestion {
     Check,
     Peek,
-    Record,
 }
 
 pub(super) async fn decide<E: Checks>(
@@ -376,10 +359,8 @@ pub(super) async fn decide<E: Checks>(
                 let screened = state.abuse.screen(edge, *request);
                 screened.finish_peek(edge.on(&screened.request()).peek().await)
             }
-            (Some(edge), CheckQuestion::Record) => edge.on(request).record().await,
             (None, CheckQuestion::Check) => checks.check_or_wait(&basic(request)?).await,
             (None, CheckQuestion::Peek) => checks.peek(&basic(request)?).await,
-            (None, CheckQuestion::Record) => checks.record(&basic(request)?).await,
         })
     };
     timed(state, decided).await?

@@ -9,6 +9,7 @@ mod entitlements;
 mod forward_auth;
 mod health;
 mod metrics;
+mod report;
 mod reserve;
 
 pub(crate) use check::timed;
@@ -123,7 +124,7 @@ pub(crate) fn service<E: Checks>(
 + 'static {
     let router = Router::new()
         .route("/v1/check", post(check::check::<E>))
-        .route("/v1/report", post(check::report::<E>))
+        .route("/v1/report", post(report::report::<E>))
         .route("/v1/reserve", post(reserve::reserve::<E>))
         .route("/v1/settle", post(reserve::settle::<E>))
         .route("/v1/release", post(reserve::release::<E>))

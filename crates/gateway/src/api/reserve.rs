@@ -249,9 +249,7 @@ fn done(answer: Option<RelayAnswer>) -> Result<(Environment, Vec<(Name, Units)>)
         Some(RelayAnswer::Above { found, reserved }) => {
             settle_problem(SettleError::Above { found, reserved })
         }
-        Some(RelayAnswer::InvalidCosts(why)) => {
-            problem::invalid_field("costs", format!("`costs` is invalid: {why}."))
-        }
+        Some(RelayAnswer::InvalidCosts(why)) => problem::costs_refused(&why),
         Some(RelayAnswer::Unknown | RelayAnswer::NotExtended { .. } | RelayAnswer::Delivered) => {
             problem::no_reservation()
         }

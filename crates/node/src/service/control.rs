@@ -133,6 +133,7 @@ pub(super) fn name(message: &EdgeMessage) -> &'static str {
         EdgeMessage::DatedReport(..) => "DatedReport",
         EdgeMessage::Traffic(_) => "Traffic",
         EdgeMessage::Relay(_) => "Relay",
+        EdgeMessage::DirectReport(_) => "DirectReport",
     }
 }
 

@@ -1,14 +1,15 @@
 //! The Lease stream. It passes credential lookups, lease requests and replies to recalls to the
-//! issuer's task, in the order they arrive. Questions about seats go to [`seats`], and messages for
-//! other edges to [`relay`].
+//! issuer's task, in the order they arrive. Questions about seats go to [`seats`], messages for
+//! other edges to [`relay`], and direct reports to [`direct_reports`].
 
 use super::connection::{EdgeConnection, receive, write};
-use super::{ProtocolViolation, many_networks, relay, seats};
+use super::{ProtocolViolation, direct_reports, many_networks, relay, seats};
 use crate::base::clock;
 use crate::issuer::Input;
 use crate::issuer::outgoing::QueuedMessage;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tollgate_core::base::ids::SLOTS;
 use tollgate_core::model::share::SHARE_LINES_MAX;
 use tollgate_core::protocol::message::{EdgeMessage, LEASE_LINES_MAX, SlotDemand, SlotLease};
@@ -32,6 +33,7 @@ pub(super) async fn serve(
     let (claims, queued_claims) = mpsc::channel(seats::CLAIMS_MAX);
     let (reports, queued_reports) = mpsc::channel(many_networks::REPORTS_MAX);
     let reading = async {
+        let mut proposed = JoinSet::new();
         while let Some(message) = receive(&mut reader).await? {
             match message {
                 EdgeMessage::Seats(asks) => seats::take(contact, asks.0, &claims).await?,
@@ -39,6 +41,9 @@ pub(super) async fn serve(
                     many_networks::take(contact, report.0, &reports).await?;
                 }
                 EdgeMessage::Relay(message) => relay::take(contact, message).await?,
+                EdgeMessage::DirectReport(report) => {
+                    direct_reports::take(contact, &report, &mut proposed).await?;
+                }
                 message => take(contact, message).await?,
             }
         }

@@ -11,6 +11,7 @@ pub(crate) mod cluster_info;
 pub mod connection;
 mod control;
 mod credentials;
+mod direct_reports;
 mod lease;
 pub(crate) mod limiter;
 mod many_networks;
@@ -171,6 +172,16 @@ pub(crate) enum ProtocolViolation {
     /// Anything else.
     #[error("{0}")]
     Protocol(String),
+}
+
+/// Fails if a message has more than `most` bytes.
+fn require_size(message: &str, found: usize, most: usize) -> Result<(), ProtocolViolation> {
+    if found > most {
+        return Err(ProtocolViolation::Protocol(format!(
+            "{message} of {found} bytes: expected at most {most}"
+        )));
+    }
+    Ok(())
 }
 
 pub(crate) fn count(counter: &AtomicU64) {

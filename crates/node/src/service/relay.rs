@@ -16,12 +16,7 @@ pub(super) async fn take(
 ) -> Result<(), ProtocolViolation> {
     let from = contact.bound().await?.session;
     contact.require_protocol("Relay", EDGE_PROTOCOL_4)?;
-    let found = message.size_bytes();
-    if found > RELAYED_BYTES_MAX {
-        return Err(ProtocolViolation::Protocol(format!(
-            "Relay of {found} bytes: expected at most {RELAYED_BYTES_MAX}"
-        )));
-    }
+    super::require_size("Relay", message.size_bytes(), RELAYED_BYTES_MAX)?;
     let service = &contact.service;
     let Some((session, boot, message)) = service.ledger.read().route_relayed(from, message.0)
     else {

@@ -571,6 +571,7 @@ fn commands() -> Vec<Command> {
         crate::golden_losses::command(),
         Command::DatedReport(report(), crate::golden_edge_usage::date()),
         crate::golden_delivery::command(),
+        Command::DirectReport(crate::golden_direct_reports::posting()),
     ]
 }
 
@@ -641,6 +642,7 @@ fn what_edges_send() {
             EdgeMessage::DatedReport(report(), crate::golden_edge_usage::date()),
             EdgeMessage::Traffic(crate::golden_edge_usage::totals()),
             EdgeMessage::Relay(crate::golden_relay::messages().remove(0)),
+            EdgeMessage::DirectReport(crate::golden_direct_reports::report()),
         ],
     );
 }
@@ -741,6 +743,7 @@ fn what_nodes_send() {
             NodeMessage::Credentials(crate::golden_credentials::accepted()),
             NodeMessage::Estimates(crate::golden_estimates::answers()),
             NodeMessage::Relay(crate::golden_relay::messages().remove(4)),
+            NodeMessage::DirectReport(crate::golden_direct_reports::counted()),
         ],
     );
 }
@@ -930,6 +933,7 @@ fn what_applying_answers() {
             Reply::NamePepper(pepper_replies[0]),
             Reply::Noted,
             Reply::Seats(crate::golden_seats::answers()),
+            Reply::DirectReport(crate::golden_direct_reports::refused()),
         ],
     );
 }

@@ -431,6 +431,7 @@ fn records_keep_their_bytes_and_digests() {
     let mut billing = billing_records();
     let [last_use, many_networks, second_event] = key_activity_records();
     billing.extend([last_use, many_networks]);
+    billing.push(crate::golden_direct_reports::record());
     // The catalog's records share one variant of the ledger's.
     has_variants::<Record>(ledger.len() + billing.len() + 1);
     billing.push(second_event);

@@ -5,6 +5,7 @@ mod golden_access;
 mod golden_billing;
 mod golden_credentials;
 mod golden_delivery;
+mod golden_direct_reports;
 mod golden_edge_usage;
 mod golden_estimates;
 mod golden_licensing;

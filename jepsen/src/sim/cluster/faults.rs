@@ -26,6 +26,12 @@ impl Cluster {
         );
     }
 
+    /// Loses the answers to direct reports, until [`Cluster::heal`].
+    pub fn lose_direct_answers(&mut self) {
+        self.world.network.loses =
+            Some(|it| matches!(it, Wire::ToEdge(_, NodeMessage::DirectReport(_))));
+    }
+
     /// Cuts an edge off from the node that issues for a customer, until [`Cluster::heal`].
     pub fn cut_off_issuer(&mut self, edge: usize, customer: &str) {
         let (edge, node) = (Actor::Edge(edge), Actor::Node(self.issuer_of(customer)));

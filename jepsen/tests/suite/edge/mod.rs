@@ -3,6 +3,7 @@
 mod acme;
 mod any_edge;
 mod changes;
+mod direct_reports;
 mod estimates;
 mod guessing;
 mod leases;

@@ -17,6 +17,7 @@
 pub mod cardinality;
 pub mod credits;
 pub mod losses;
+mod overdrafts;
 pub mod period;
 mod positions;
 mod row;
@@ -55,6 +56,7 @@ pub struct AccountLayer {
     lost_units: u128,
     pub(super) credits: Credits,
     due: DueWindows,
+    overdrafts: overdrafts::Overdrafts,
     user_accounts: UserAccountLimit,
     pub(super) usage: UsageTable,
     pub(super) suspense: Table<SuspenseKey, Units>,
@@ -72,6 +74,7 @@ impl AccountLayer {
             lost_units: 0,
             credits: Credits::new(),
             due: DueWindows::default(),
+            overdrafts: overdrafts::Overdrafts::new(),
             user_accounts: UserAccountLimit::default(),
             usage: UsageTable::new(),
             suspense: Table::new(kinds::KIND_SUSPENSE),

@@ -18,6 +18,7 @@
 pub mod archive;
 pub(super) mod audit;
 mod deliveries;
+pub mod direct;
 pub mod periods;
 mod reports;
 pub mod sealing;

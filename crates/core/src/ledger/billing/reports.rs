@@ -6,9 +6,9 @@
 use super::{BillingLayer, add_units};
 use crate::base::ids::SessionId;
 use crate::base::time::LedgerTime;
-use crate::model::account::Environment;
+use crate::model::account::{AccountId, Environment};
 use crate::planted::planted;
-use crate::protocol::command::{Report, ReportReply, UsageLine};
+use crate::protocol::command::{Report, ReportReply, SpentLine, UsageLine};
 
 impl BillingLayer {
     /// Applies a report. `date` is when its usage happened, if the edge said so.
@@ -37,6 +37,27 @@ impl BillingLayer {
         ReportReply::Settled {
             last_seq: report.seq,
         }
+    }
+
+    /// Settles the units of a line without a lease on each of `accounts`, and bills them at `time`.
+    pub(in crate::ledger) fn post_at(
+        &mut self,
+        session: SessionId,
+        line: &UsageLine,
+        accounts: &[AccountId],
+        time: LedgerTime,
+    ) {
+        for account in accounts {
+            let spent = SpentLine {
+                account: account.clone(),
+                leased: 0,
+                unleased: line.units,
+            };
+            if let Some(beyond) = self.settle(session, &spent) {
+                self.note_beyond_quota(account, beyond);
+            }
+        }
+        self.post_usage(session, line, time);
     }
 
     fn post_usage(&mut self, session: SessionId, line: &UsageLine, happened: LedgerTime) {

@@ -20,3 +20,4 @@ pub(crate) const KIND_LOST: u8 = 23;
 pub(crate) const KIND_SEAT: u8 = 25;
 pub(crate) const KIND_LAST_USE: u8 = 28;
 pub(crate) const KIND_MANY_NETWORKS: u8 = 29;
+pub(crate) const KIND_REPORT_KEY: u8 = 130;

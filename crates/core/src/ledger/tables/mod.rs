@@ -3,6 +3,7 @@
 //! * [`slots`] records which node issues each slot, and [`cluster_id`] identifies the cluster.
 //! * [`sessions`] tracks edges and the order of their reports, and [`absence`] the edges that are
 //!   missing.
+//! * [`report_keys`] remembers the idempotency keys of reports.
 //! * [`seats`] records which users hold the seats of a license.
 //! * [`key_activity`] records the last use of each key, and keys that are used from many networks.
 //! * [`events`] keeps the numbered events, and [`expiry`] adds those about licenses and keys.
@@ -22,6 +23,7 @@ pub mod key_activity;
 pub(super) mod kinds;
 mod pepper;
 pub(super) mod registry;
+pub mod report_keys;
 pub mod seats;
 pub mod sessions;
 pub mod slots;
@@ -43,6 +45,7 @@ use handed_over::HandedOver;
 use key_activity::KeyActivity;
 use kinds::KIND_META;
 use registry::SessionRegistry;
+use report_keys::{SeenReport, SeenReportId};
 use seats::SeatTable;
 use serde::{Deserialize, Serialize};
 use slots::{NodeEntry, SlotEntry};
@@ -104,6 +107,7 @@ pub struct TableLayer {
     /// It has at most one record.
     pub(super) cluster_id: Table<(), Tagged<ClusterIdEntry>>,
     pub(super) sessions: SessionRegistry,
+    pub(super) report_keys: Table<SeenReportId, Tagged<SeenReport>>,
     pub(super) seats: SeatTable,
     pub(super) key_activity: KeyActivity,
     pub(super) events: Table<u64, Tagged<Event>>,
@@ -135,6 +139,7 @@ impl TableLayer {
             pepper: Table::new(kinds::KIND_PEPPER),
             cluster_id: Table::new(kinds::KIND_CLUSTER_ID),
             sessions: SessionRegistry::new(),
+            report_keys: Table::new(kinds::KIND_REPORT_KEY),
             seats: SeatTable::new(),
             key_activity: KeyActivity::new(),
             events: Table::new(kinds::KIND_EVENT),

@@ -1,4 +1,5 @@
-//! Takes leased units back when a limit is lowered below what is settled and outstanding.
+//! Takes leased units back when a limit is lowered below what is settled and outstanding, or a direct
+//! report has used units that are leased.
 //!
 //! The issuer returns the surplus to the ledger from its pool, and recalls everything from the
 //! edges until each has answered that it holds nothing. What the new limit still allows stays in
@@ -32,6 +33,8 @@ pub(super) struct Lowered {
     scan: Scan,
     revision_seen: Revision,
     routes_seen: u64,
+    /// The log index up to which overdrafts have been scheduled.
+    index_seen: u64,
     /// True once any account was above its limit. An edge that connects may hold units of it.
     has_found_any: bool,
     recalls: BTreeMap<AccountId, TakeBack>,
@@ -115,6 +118,15 @@ impl Issuer {
         let routes = ledger.routes_index();
         if std::mem::replace(&mut lowered.routes_seen, routes) != routes {
             lowered.scan.add_all();
+        }
+        let index = std::mem::replace(&mut lowered.index_seen, ledger.index());
+        match ledger.overdrafts_after(index) {
+            None => lowered.scan.add_all(),
+            Some(customers) => {
+                for customer in customers {
+                    lowered.changed.add_customer(customer);
+                }
+            }
         }
         let seen = std::mem::replace(&mut lowered.revision_seen, catalog.revision());
         if seen == catalog.revision() {

@@ -249,6 +249,7 @@ impl Links {
         self.outputs.push_back(LinkOutput::Accept(node));
         self.nodes.handle_up(node, boot, protocol);
         self.told_checks.handle_up(node, self.cache.counts.totals());
+        self.cache.set_cluster_version(self.version);
         match arrival.info {
             Some(info) => self.handle_cluster_info(now, info),
             None => self.handle_members(now, MemberList::default()),
@@ -304,6 +305,7 @@ impl Links {
             identity.id = identity.id.or(info.id);
         }
         self.version = self.version.max(info.version);
+        self.cache.set_cluster_version(self.version);
         self.handle_members(now, info.members);
     }
 

@@ -110,6 +110,7 @@ pub(super) fn license(catalog: &Catalog, license: &License) -> api::License {
         terms,
         past_due_since,
         ended_through: _,
+        stopped_at: _,
     } = catalog.license_record(license.id.as_str());
     api::License {
         terms: terms.show(),

@@ -10,6 +10,7 @@ mod api;
 mod hang_ups;
 mod identity;
 mod limits;
+mod reports;
 mod routes;
 mod settling;
 mod streams;

@@ -5,7 +5,7 @@ mod credentials;
 use super::{key_view, next_revision, switches, with_field};
 use crate::base::ids::Revision;
 use crate::base::time::LedgerTime;
-use crate::catalog::LicenseRecord;
+use crate::catalog::{LicenseRecord, is_stopped};
 use crate::ledger::admin::AdminLayer;
 use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::account::Name;
@@ -20,6 +20,7 @@ use crate::protocol::admin::{AdminCommand, AdminReply, Item};
 use crate::protocol::audit::Action;
 use crate::protocol::item::{ItemView, KeyView, LicenseView, PlanView};
 use crate::protocol::resources::{LabelChange, ResourceItem};
+use crate::protocol::version::CLUSTER_VERSION_4;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -296,10 +297,14 @@ impl<'a> CatalogWriter<'a> {
         }
         let now = self.ledger.time();
         let is_past_due = license.status == LicenseStatus::PastDue;
+        let was_in_use = old.is_some_and(|old| !is_stopped(old.status));
+        let stops_now = was_in_use && self.ledger.cluster_version() >= CLUSTER_VERSION_4;
+        let stopped_at = stops_now.then_some(now).or(old_record.stopped_at);
         let record = LicenseRecord {
             terms: terms.clone(),
             past_due_since: is_past_due.then(|| old_record.past_due_since.unwrap_or(now)),
             ended_through: None,
+            stopped_at: stopped_at.filter(|_| is_stopped(license.status)),
         }
         .at(now);
         if old.is_some_and(|old| old.calendar != license.calendar) {
