@@ -79,25 +79,19 @@ impl Call<'_> {
             true => self.identify_for_report().await,
             false => self.record().await,
         };
-        if is_direct && !is_supported() {
-            // The edge has only just connected, and has found an older cluster.
-            return Err(ReportError::Unconfirmed);
-        }
         let is_known = decision.principal.is_some() && !decision.is_refused_test_key();
-        let is_for_ledger =
-            (is_direct && is_known) || (has_ended(decision.reason()) && is_supported());
-        let Some(report) = is_for_ledger
-            .then(|| self.direct_report(idempotency_key, time))
-            .flatten()
-        else {
-            // An earlier call with this key may have been counted, so `unavailable` would say too much.
-            let is_open =
-                is_direct && idempotency_key.is_some() && decision.reason() == Reason::Unavailable;
-            return if is_open {
-                Err(ReportError::Unconfirmed)
-            } else {
-                Ok((decision, None))
-            };
+        // An edge that has only just connected may have found an older cluster meanwhile.
+        let is_for_ledger = (is_direct && is_known) || has_ended(decision.reason());
+        let report =
+            (is_for_ledger && is_supported()).then(|| self.direct_report(idempotency_key, time));
+        let Some(report) = report.flatten() else {
+            // The decision of a lookup has counted nothing, so it must not allow. `unavailable` would
+            // promise that no earlier call with this key was counted.
+            let may_repeat = idempotency_key.is_some() && decision.reason() == Reason::Unavailable;
+            if is_direct && (is_known || may_repeat) {
+                return Err(ReportError::Unconfirmed);
+            }
+            return Ok((decision, None));
         };
         if report.size_bytes() > DIRECT_REPORT_BYTES_MAX {
             let refusal = DirectRefusal::InvalidCosts("the report is too long".to_owned());
