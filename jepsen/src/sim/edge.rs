@@ -448,7 +448,7 @@ impl World {
                 );
             }
             EdgeAction::Granted(ask) => {
-                let boot = edge.seen.session.unwrap_or_default().1;
+                let boot = edge.seen.answered.get(&ask).copied().unwrap_or_default();
                 if let Some(task) = edge.tasks.iter_mut().max_by_key(|task| task.woken_as()) {
                     task.grants.push((boot, ask));
                 }

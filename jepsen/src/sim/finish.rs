@@ -312,11 +312,16 @@ impl World {
         self.at(1, Event::Finish(Finish::Look));
     }
 
-    /// Units an edge could be given: in the ledger, in pools of owners, in cells.
+    /// The units that an edge could be given: those in the ledger, in pools and in cells. An edge
+    /// that was declared gone can still hold units that were refunded. Those lie beyond the limit,
+    /// so nobody else has a right to them.
     fn usable(&self, number: usize) -> u64 {
         let account = self.truth.account(number);
         let room = self.truth.naive.room(&account);
-        room + self.pools(&account) + self.truth.in_cells(number)
+        let held = self.pools(&account) + self.truth.in_cells(number);
+        let refunded = self.truth.naive.refunds.bound(&account);
+        let beyond_limit = held.saturating_sub(self.truth.naive.row(&account).out);
+        room + held - beyond_limit.min(refunded)
     }
 
     /// Edges with units of an account in their cells: (edge, units).

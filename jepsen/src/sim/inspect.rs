@@ -5,7 +5,7 @@ use super::shares::Holdings;
 use super::situations::Situation;
 use super::world::World;
 use std::collections::BTreeMap;
-use tollgate_core::base::ids::{Boot, LeaseNo, Nonce, Seq, SessionId, Units};
+use tollgate_core::base::ids::{AskNo, Boot, LeaseNo, Nonce, Seq, SessionId, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::command::ReportReply;
@@ -21,6 +21,9 @@ pub(super) struct Seen {
     pub(super) shares: Holdings,
     /// The session and the boot that it has had last.
     pub(super) session: Option<(SessionId, Boot)>,
+    /// The boot under which each of its asks was answered. A check can get its grant just after
+    /// the session has reopened with another boot.
+    pub(super) answered: BTreeMap<AskNo, Boot>,
     /// The start number that it has sent last.
     pub(super) nonce: Nonce,
     /// The highest number of a report that it has sent.
@@ -153,7 +156,14 @@ impl World {
                 edge.seen.confirmed = edge.seen.confirmed.max(Some(Mono(standing.sent_mark)));
             }
             NodeMessage::Shares(shares) => {
+                let is_current = edge.seen.session.is_some_and(|it| it.1 == shares.boot);
                 let mut outcomes = shares.slots.iter().map(|part| &part.outcome);
+                for outcome in outcomes.clone().filter(|_| is_current) {
+                    if let SharesOutcome::Lines(lines) = outcome {
+                        let answers = lines.answers.iter();
+                        (edge.seen.answered).extend(answers.map(|it| (it.number, shares.boot)));
+                    }
+                }
                 if outcomes.any(|it| matches!(it, SharesOutcome::WrongEpoch(_))) {
                     self.reach(Situation::RejoinAfterLateRoute);
                 }
