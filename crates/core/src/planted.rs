@@ -145,7 +145,7 @@ faults! {
 }
 
 faults! {
-    /// Names of the faults of rates and permits, which the model in `tests/suite/shares` must
+    /// Names of the faults of rates and permits, which the simulator's scenarios of rates must
     /// catch.
     SHARE_NAMES:
     /// An edge counts the life of its shares from the receipt of an answer, not from the sending of

@@ -17,7 +17,7 @@ fn rust_files(directory: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// True if the step runs the ignored tests of a file such as `crates/core/tests/suite/shares/messages.rs`.
+/// True if the step runs the ignored tests of a file such as `jepsen/tests/suite/rates/traffic.rs`.
 fn runs(step: &Step, file: &str) -> bool {
     let Some((binary, module)) = file
         .rsplit_once("/tests/")
@@ -26,8 +26,10 @@ fn runs(step: &Step, file: &str) -> bool {
         return false;
     };
     let filter = format!("{}::", module.replace('/', "::"));
-    let expected = ["--workspace", "--test", binary, "--", "--ignored", &filter];
-    step.args.ends_with(&expected)
+    let has_package = step.args.contains(&"--workspace")
+        || (step.args.contains(&"tollgate-jepsen") && file.contains("jepsen/tests/"));
+    let expected = ["--test", binary, "--", "--ignored", &filter];
+    has_package && step.args.ends_with(&expected)
 }
 
 #[test]
@@ -71,4 +73,7 @@ fn a_step_with_another_filter_or_binary_does_not_count() {
     assert!(!runs(step, "jepsen/tests/suite/edge/leases.rs"));
     assert!(!runs(step, "jepsen/tests/processes/edge/guessing.rs"));
     assert!(!runs(step, "jepsen/src/edge/guessing.rs"));
+    let step = crate::steps::named("rate-messages").unwrap();
+    assert!(runs(step, "jepsen/tests/suite/rates/traffic.rs"));
+    assert!(!runs(step, "crates/core/tests/suite/rates/traffic.rs"));
 }

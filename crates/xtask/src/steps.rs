@@ -306,34 +306,45 @@ pub(crate) const FULL: &[Step] = &[
     },
     Step {
         name: "rate-messages",
-        shows: "dividing many rates between edges takes a bounded number of messages",
-        args: &[
+        shows: "many kinds of traffic get their rates, and many rates take a bounded number of messages",
+        args: simulator![
             "test",
-            "--workspace",
             "--test",
             "suite",
             "--",
             "--ignored",
-            "shares::messages::",
+            "rates::traffic::"
         ],
         ..TESTS
     },
     Step {
+        name: "rate-scenarios",
+        shows: "the scenarios of rates and permits hold with all their seeds",
+        args: simulator![
+            "test", "--test", "suite", "--", "rates::", "--skip", "planted", "--skip", "figures"
+        ],
+        env: &[("SHARE_SEED_COUNT", "1000")],
+        ..TESTS
+    },
+    Step {
+        name: "fresh-rates",
+        shows: "1,000 new orders of moves, stalls and limits bring no second burst",
+        args: simulator!["test", "--test", "suite", "no_order_of_moves"],
+        env: &[("FIRST_SEED", CONTENT), ("SHARE_SEED_COUNT", "1000")],
+        ..TESTS
+    },
+    Step {
         name: "fresh-models",
-        shows: "new seeds break no promise: 1,000 for each model of rates, and 5 for real Raft",
+        shows: "5 new seeds for real Raft break no promise",
         args: &[
             "test",
             "--workspace",
             "--test",
-            "suite",
-            "--test",
             "processes",
             "--",
-            "no_trouble_lets_more_through",
-            "no_order_of_moves",
             "no_seed_breaks_a_promise",
         ],
-        env: &[("FIRST_SEED", CONTENT), ("SHARE_SEED_COUNT", "1000")],
+        env: &[("FIRST_SEED", CONTENT)],
         ..TESTS
     },
     Step {
@@ -358,8 +369,8 @@ pub(crate) const FULL: &[Step] = &[
     },
     Step {
         name: "share-faults",
-        shows: "the core's own models catch the planted faults of rates, catalogs and leases",
-        // It names the simulator too, and so reuses the build of the steps above.
+        shows: "scenarios and seeds catch the planted faults of rates, and the core's tests those of catalogs and leases",
+        // Both packages have a test binary of this name.
         args: simulator![
             "test",
             "-p",
@@ -371,7 +382,6 @@ pub(crate) const FULL: &[Step] = &[
             "--skip",
             "sim_planted"
         ],
-        env: &[("SHARE_SEED_COUNT", "1000")],
         ..TESTS
     },
     Step {
@@ -491,21 +501,18 @@ const BY_HAND: &[Step] = &[
     },
     Step {
         name: "rates",
-        shows: "how much of a rate is used, how fairly it is divided, how fast shares follow demand, and with how many messages",
-        args: &[
+        shows: "how much of a rate is used, how fairly it is divided, and how fast shares follow demand",
+        args: simulator![
             "test",
-            "-p",
-            "tollgate-core",
             "--test",
             "suite",
-            "shares::figures",
+            "rates::figures",
             "--",
-            "--include-ignored",
             "--nocapture",
-            "--test-threads=1",
+            "--test-threads=1"
         ],
-        success: Success::RanTests,
-        ..CARGO
+        env: &[("SHARE_SEED_COUNT", "1000")],
+        ..TESTS
     },
     Step {
         name: "takeover",

@@ -237,7 +237,7 @@ fn hunt_all(seeds: u64, ranges: u64, names: &[String]) -> Result<bool, String> {
             "this build has no planted faults; rebuild with `--features planted`".to_owned(),
         );
     }
-    // Those of shares are hunted by the core's model of them, and here by name only.
+    // Those of shares are hunted in `tests/suite/rates`, and here by name only.
     let mut known = NAMES.to_vec();
     if !names.is_empty() {
         known.extend(SHARE_NAMES);

@@ -70,7 +70,7 @@ pub(super) struct Check {
 }
 
 /// An edge's answer to a check.
-pub(super) struct Decided(Decision, Holds);
+pub(super) struct Decided(pub(super) Decision, pub(super) Holds);
 
 impl Check {
     pub(super) fn new(customer: usize, only: Option<usize>, cost: u64, purpose: Purpose) -> Self {
@@ -237,6 +237,9 @@ impl World {
         grants: &[(Boot, AskNo)],
         read_at: u64,
     ) {
+        if !self.scenario.is_judged {
+            return self.count(edge, check, Decided(decision, holds), grants);
+        }
         let reason = decision.reason();
         let outcome = match reason {
             Reason::Unavailable | Reason::Emergency => Outcome::Unavailable,
@@ -402,7 +405,7 @@ impl World {
         self.story.hash.add(check.number * 8 + outcome as u64);
         match check.purpose {
             Purpose::Probe => self.probe_ended(edge, check.number, outcome),
-            Purpose::Shares => self.share_check_ended(check.wants, outcome),
+            Purpose::Shares => self.share_check_ended(edge, check.wants, outcome),
             _ => {}
         }
     }

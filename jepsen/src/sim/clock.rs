@@ -45,6 +45,13 @@ impl MonoClock {
         self.ahead * 1_000_000 + now * self.pace * (1_000_000 / TRUE)
     }
 
+    /// From `now` on it runs so many percent too fast. It never goes back.
+    pub(super) fn set_pace(&mut self, now: u64, percent: u64) {
+        let shown = self.read(now).0 + 1;
+        self.pace = TRUE + percent * TRUE / 100;
+        self.ahead = shown.saturating_sub(now * self.pace / TRUE);
+    }
+
     /// From now on it shows so much more.
     pub(super) fn leap(&mut self, ms: u64) {
         self.ahead += ms;

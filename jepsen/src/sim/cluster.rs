@@ -18,7 +18,7 @@ use tollgate_core::base::ids::{Slot, Units};
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::ledger::Ledger;
-use tollgate_core::protocol::admin::Change;
+use tollgate_core::protocol::admin::{Change, Item};
 use tollgate_core::protocol::item::ItemView;
 use tollgate_edge::{Edge, Left};
 
@@ -31,6 +31,15 @@ const START_MS: u64 = 10_000;
 pub struct Cluster {
     pub(super) world: World,
     pub(super) keys: usize,
+}
+
+/// The items of a catalog file, which must be valid.
+pub(super) fn items_of(catalog: &str) -> Vec<Item> {
+    let file: CatalogFile = toml::from_str(catalog).unwrap_or_else(|error| panic!("{error}"));
+    let valid = file.validate();
+    valid
+        .unwrap_or_else(|problems| panic!("{problems:?}"))
+        .items
 }
 
 impl Cluster {
@@ -66,16 +75,13 @@ impl Cluster {
     /// # Panics
     /// Panics if the file is invalid.
     pub fn apply(&mut self, catalog: &str) {
-        let file: CatalogFile = toml::from_str(catalog).unwrap_or_else(|error| panic!("{error}"));
-        let items = file
-            .validate()
-            .unwrap_or_else(|problems| panic!("{problems:?}"));
-        for item in &items.items {
+        let items = items_of(catalog);
+        for item in &items {
             if let ItemView::Customer(id, _) = item.view() {
                 self.world.slots.insert(Slot::of(id.as_str()));
             }
         }
-        self.commit(Change::Apply { items: items.items });
+        self.commit(Change::Apply { items });
     }
 
     /// Creates a key for a license of a customer, and returns its credential.

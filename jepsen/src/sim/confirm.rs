@@ -8,6 +8,7 @@ use super::wire::Wire;
 use super::world::World;
 use std::collections::VecDeque;
 use tollgate_core::base::time::{LedgerClock, LedgerTime, Mono, Received, Sent};
+use tollgate_core::planted;
 
 /// How long a proof holds, from the sending of its question.
 pub(super) const TTL_MS: u64 = 2000;
@@ -49,7 +50,8 @@ impl Confirmation {
     /// When the newest question left that proved the view of a replica at an index.
     pub(super) fn newest(&self, applied: u64) -> Option<Sent> {
         let mut newest = self.proofs.iter().rev();
-        let proof = newest.find(|proof| proof.index <= applied)?;
+        let is_early = planted::confirmation_before_its_index_is_applied();
+        let proof = newest.find(|proof| proof.index <= applied || is_early)?;
         Some(Sent(proof.sent))
     }
 
@@ -66,7 +68,11 @@ impl World {
             && self.nodes[number].raft.leads == Some(self.raft.term)
             && self.has_majority(number);
         if !leads {
-            return None;
+            let node = &self.nodes[number];
+            let is_cached =
+                planted::confirmation_from_a_cached_quorum() && node.raft.leads.is_some();
+            let (index, time) = (node.ledger.index(), node.ledger.time());
+            return is_cached.then_some(Proof { sent, index, time });
         }
         let (index, time) = (self.raft.index(), self.leader_time(number));
         self.truth.hear_time(self.now, time, self.raft.term);

@@ -91,7 +91,7 @@ pub(super) struct Edge {
     pub(super) keeps_journal: bool,
     /// The bytes of its journal while it is down.
     disk: Vec<u8>,
-    mono: MonoClock,
+    pub(super) mono: MonoClock,
     pub(super) links: Vec<Link>,
     tasks: Vec<Task>,
     /// The requests that were admitted and have not ended, by the numbers of their checks.

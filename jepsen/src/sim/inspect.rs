@@ -32,6 +32,8 @@ pub(super) struct Seen {
     pub(super) has_twin: bool,
     /// How often it has published its status.
     pub(super) passes: u64,
+    /// How many keepalives it has sent.
+    pub(super) keepalives: u64,
     /// When the last keepalive was sent that a confirmed node has answered.
     pub(super) confirmed: Option<Mono>,
     /// When it first admitted each customer, and when it last admitted anybody.
@@ -61,7 +63,7 @@ impl World {
     /// Updates the observer after an edge has done something.
     pub(super) fn inspect(&mut self, number: usize) {
         if !self.scenario.is_judged {
-            return;
+            return self.inspect_shares(number);
         }
         self.find_expired_reservations(number);
         self.inspect_shares(number);
@@ -110,7 +112,9 @@ impl World {
 
     pub(super) fn see_sent(&mut self, number: usize, node: usize, message: &EdgeMessage) {
         let seen = &mut self.edges[number].seen;
+        seen.keepalives += u64::from(matches!(message, EdgeMessage::Keepalive { .. }));
         match message {
+            EdgeMessage::Demand(_) => self.clients[number].tally.messages += 1,
             EdgeMessage::OpenSession { session, nonce } => {
                 seen.nonce = *nonce;
                 match (seen.session, session) {
@@ -156,6 +160,7 @@ impl World {
                 edge.seen.confirmed = edge.seen.confirmed.max(Some(Mono(standing.sent_mark)));
             }
             NodeMessage::Shares(shares) => {
+                self.clients[number].tally.messages += 1;
                 let is_current = edge.seen.session.is_some_and(|it| it.1 == shares.boot);
                 let mut outcomes = shares.slots.iter().map(|part| &part.outcome);
                 for outcome in outcomes.clone().filter(|_| is_current) {

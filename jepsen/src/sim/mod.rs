@@ -54,6 +54,8 @@ mod wire;
 mod world;
 
 pub use cluster::Cluster;
+pub use node::Handicaps;
+pub use shares::{Call, Limit, Patience, Tally};
 
 use scenario::Scenario;
 use script::Script;

@@ -152,7 +152,7 @@ impl World {
         self.cut_for(links, lasts_ms);
     }
 
-    fn cut_for(&mut self, links: Vec<(Actor, Actor)>, lasts_ms: u64) {
+    pub(super) fn cut_for(&mut self, links: Vec<(Actor, Actor)>, lasts_ms: u64) {
         self.story
             .tell(self.now, || format!("* cut {}", spell(&links)));
         self.network.cut(&links);

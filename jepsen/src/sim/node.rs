@@ -51,6 +51,17 @@ struct Placed {
     routes: u64,
 }
 
+/// The ways in which a test can make a running node misbehave.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Handicaps {
+    /// Its replica applies nothing, although it reaches the leader.
+    pub is_stuck: bool,
+    /// The slot tables that it sends to edges are lost.
+    pub hides_slots: bool,
+    /// The commands of its divider are lost.
+    pub loses_commands: bool,
+}
+
 /// A simulated node: the state of its process, and what it keeps on disk.
 pub(super) struct Node {
     pub(super) number: usize,
@@ -70,6 +81,8 @@ pub(super) struct Node {
     pub(super) divider: Option<Divider>,
     /// When it is next looked at for a moment that it named.
     pub(super) divides_at: u64,
+    /// When its divider last had an input.
+    pub(super) divided_at: Mono,
     pub(super) raft: Leadership,
     pub(super) heard_index: u64,
     pub(super) lags_until: u64,
@@ -79,7 +92,8 @@ pub(super) struct Node {
     pub(super) clock_off_ms: i64,
     /// What ledger time is while it leads, in runs whose clocks are set.
     pub(super) guard: GuardedClock,
-    mono: MonoClock,
+    pub(super) mono: MonoClock,
+    pub(super) handicaps: Handicaps,
     pub(super) confirmation: Confirmation,
     /// The newest connection of each edge's boot.
     pub(super) contacts: BTreeMap<Boot, u64>,
@@ -126,6 +140,8 @@ impl Node {
             clock_off_ms: 0,
             guard: GuardedClock::new(NodeId(number as u64 + 1), LedgerTime(0), Mono(0)),
             mono: MonoClock::default(),
+            handicaps: Handicaps::default(),
+            divided_at: Mono(0),
             confirmation: Confirmation::default(),
             contacts: BTreeMap::new(),
             handover: Handover::default(),
@@ -213,7 +229,7 @@ impl World {
         self.begin_to_guard(number);
         let node = &mut self.nodes[number];
         (node.boot, node.issuer, node.asked_at) = (None, None, None);
-        (node.divider, node.divides_at) = (None, 0);
+        (node.divider, node.divides_at, node.divided_at) = (None, 0, node.mono(self.now));
         node.raft = Leadership::default();
         node.contacts.clear();
         node.handover = Handover::default();
@@ -358,7 +374,7 @@ impl World {
     fn place(&mut self, number: usize) {
         let now = self.now;
         let node = &mut self.nodes[number];
-        if now < node.led_since + SILENT_MS {
+        if now < node.led_since + SILENT_MS || self.script.holds_slots {
             return;
         }
         let heard = node.heard.iter();
@@ -407,7 +423,8 @@ impl World {
 
     /// The replica takes the log in up to an index.
     pub(super) fn apply(&mut self, number: usize, start: u32, index: u64) {
-        if self.start_of(Actor::Node(number)) != Some(start) {
+        let is_stuck = self.nodes[number].handicaps.is_stuck;
+        if self.start_of(Actor::Node(number)) != Some(start) || is_stuck {
             return;
         }
         let from = self.nodes[number].ledger.index();

@@ -118,7 +118,7 @@ impl World {
         }
     }
 
-    fn pause(&mut self, actor: Actor, lasts_ms: u64) {
+    pub(super) fn pause(&mut self, actor: Actor, lasts_ms: u64) {
         self.story.tell(self.now, || {
             format!("* {actor} stands still for {lasts_ms} ms")
         });

@@ -349,6 +349,20 @@ impl World {
         }
     }
 
+    /// Commits a command at once, as if the leader had proposed it a moment ago.
+    pub(super) fn commit_now(&mut self, command: Command) {
+        let leader = self.raft.leader.expect("a node leads");
+        let (time, commands) = (self.leader_time(leader), vec![command]);
+        let pending = Pending {
+            entry: Entry { time, commands },
+            proposals: Vec::new(),
+            ready_at: self.now,
+            replicated: true,
+        };
+        self.append_committed(leader, pending);
+        self.catch_up();
+    }
+
     fn append_committed(&mut self, leader: usize, pending: Pending) {
         let entry = Rc::new(pending.entry);
         self.raft.log.push(Committed {

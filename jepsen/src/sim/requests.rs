@@ -59,6 +59,10 @@ impl World {
         let (rng, edge) = (&mut self.random.reservations, &mut self.edges[number]);
         let end = match holds {
             Holds::Nothing => None,
+            Holds::Permit(_) if !self.scenario.is_judged => {
+                let lasts_ms = self.scenario.shares.lasts_ms;
+                Some((rng.between(lasts_ms / 2, lasts_ms * 3 / 2), 0))
+            }
             Holds::Permit(_) if check.purpose == Purpose::Shares => Some((PROBE_LASTS_MS, 0)),
             Holds::Permit(_) => Some((rng.between(1, self.scenario.shares.lasts_ms), 0)),
             Holds::Reservation(_) => {

@@ -67,4 +67,6 @@ pub(super) struct Script {
     pub(super) checks: Acts,
     /// The run is broken off after so long, without what it slept.
     pub(super) until_ms: Option<u64>,
+    /// True if the leader assigns no slots, because a test does that.
+    pub(super) holds_slots: bool,
 }

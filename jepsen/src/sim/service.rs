@@ -101,7 +101,8 @@ impl World {
         let info = || NodeMessage::Cluster(Advisory(self.cluster_info(number)));
         let news = [
             (before.version != now.version).then(info),
-            (before.slots != now.slots).then(|| self.slot_table(number)),
+            (before.slots != now.slots && !self.nodes[number].handicaps.hides_slots)
+                .then(|| self.slot_table(number)),
             (before.routes != now.routes).then(|| self.api_routes(number)),
             (before.revision != revision).then_some(NodeMessage::Push { revision }),
         ];

@@ -59,6 +59,7 @@ impl Shrinking {
             theirs.map(|(_, number)| *number).collect()
         };
         Script {
+            holds_slots: false,
             faults: self.whole.faults.only(&of(0)),
             pauses: self.whole.pauses.only(&of(1)),
             clocks: self.whole.clocks.only(&of(2)),

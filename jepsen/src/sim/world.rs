@@ -19,7 +19,7 @@ use super::raft::{Proposal, Raft};
 use super::rng::Rng;
 use super::scenario::Scenario;
 use super::script::Script;
-use super::shares::{Usable, Watch};
+use super::shares::{Clients, Usable, Watch};
 use super::situations::Reached;
 use super::story::Story;
 use super::truth::{Truth, Violation};
@@ -106,6 +106,11 @@ pub(super) enum Event {
         edge: usize,
         check: Check,
     },
+    /// The next of an edge's scripted clients comes, unless their demand has changed since.
+    Client {
+        edge: usize,
+        changes: u32,
+    },
     Fault,
     Undo(Undo),
     /// Some process is to stand still.
@@ -148,6 +153,7 @@ impl Event {
             Self::EdgeWake { edge, .. }
             | Self::JournalSynced { edge, .. }
             | Self::RequestEnds { edge, .. }
+            | Self::Client { edge, .. }
             | Self::Ask { edge, .. } => Some(Actor::Edge(*edge)),
             _ => None,
         }
@@ -217,6 +223,8 @@ pub(super) struct World {
     pub(super) truth: Truth,
     /// Judges rates and permits.
     pub(super) watch: Watch,
+    /// The scripted clients of each edge.
+    pub(super) clients: Vec<Clients>,
     pub(super) story: Story,
     /// `Some` in the runs of figures.
     pub(super) measuring: Option<Measuring>,
@@ -301,6 +309,7 @@ impl World {
             connections: BTreeMap::new(),
             truth: Truth::new(&scenario),
             watch: Watch::default(),
+            clients: vec![Clients::default(); edges],
             story,
             measuring: None,
             reached: Reached::default(),
@@ -497,6 +506,7 @@ impl World {
             Event::RaftTick => self.raft_tick(),
             Event::Check => self.next_check(),
             Event::Ask { edge, check } => self.check(edge, check),
+            Event::Client { edge, changes } => self.next_client(edge, changes),
             Event::Fault => self.next_fault(),
             Event::Undo(undo) => self.undo(undo),
             Event::Pause => self.next_pause(),

@@ -7,5 +7,6 @@ mod chaos_checker;
 #[cfg(feature = "chaos")]
 mod chaos_schedule;
 mod edge;
+mod rates;
 mod sim;
 mod sim_planted;

@@ -161,7 +161,7 @@ fn all_nodes_stop_cleanly_at_once_and_a_rate_with_refunds_has_its_burst_afterwar
 }
 
 /// With one node, a slot moves exactly once in a restart. With more it can move twice, which costs the burst.
-/// `core/tests/suite/shares/restarts.rs` shows that loss, and the guarantees state it.
+/// `jepsen/tests/suite/rates/restarts.rs` shows that loss, and the guarantees state it.
 #[test]
 fn a_graceful_restart_keeps_the_burst_through_the_saved_buckets() {
     let dir = tempfile::tempdir().unwrap();

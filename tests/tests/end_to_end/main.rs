@@ -346,7 +346,7 @@ fn five_nodes_go_on_without_two() {
 }
 
 /// One an hour: a bucket that began empty would refuse for that long. How soon an epoch opens beside the killed edge is judged
-/// in virtual time, by `core/tests/suite/shares/absent.rs`.
+/// in virtual time, by `jepsen/tests/suite/rates/absent.rs`.
 #[test]
 fn a_slow_rate_has_its_burst_once_through_planned_moves_beside_an_edge_that_was_killed() {
     const PLAN: &str = r#"

@@ -1,12 +1,16 @@
 //! The faults that a scripted test can inject into a [`Cluster`].
 
 use super::Cluster;
+use crate::sim::catalog;
 use crate::sim::network::Actor;
-use crate::sim::wire::{Asker, Wire};
+use crate::sim::node::Handicaps;
+use crate::sim::wire::Wire;
+use crate::sim::world::Event;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::protocol::command::{Assign, Command};
 use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
 use tollgate_core::protocol::relay::RelayBody;
+use tollgate_core::shares::divider::Divider;
 
 impl Cluster {
     /// Loses the acknowledgements of all reports, until [`Cluster::heal`].
@@ -51,15 +55,10 @@ impl Cluster {
     /// Gives a customer's slot to the next node, and runs until that is committed.
     pub fn move_slot(&mut self, customer: &str) {
         let (slot, from) = (Slot::of(customer), self.issuer_of(customer));
-        let to = (from + 1) % self.world.nodes.len();
-        let epoch = self.ledger().route(slot).epoch;
-        let assign = Assign {
-            slots: vec![(slot, epoch)],
-            node: self.world.nodes[to].id(),
-            boot: self.world.nodes[to].boot.unwrap_or_default(),
-        };
-        self.world.propose(to, Asker::Node, Command::Assign(assign));
-        self.run_until(|world| world.nodes[to].ledger.route(slot).epoch > epoch);
+        self.assign(slot, (from + 1) % self.world.nodes.len());
+        self.run_until(|world| {
+            (world.nodes.iter()).any(|it| it.ledger.index() == world.raft.index())
+        });
     }
 
     fn issuer_of(&self, customer: &str) -> usize {
@@ -67,5 +66,137 @@ impl Cluster {
         let mut nodes = self.world.nodes.iter();
         let found = nodes.position(|node| owner.is_some_and(|(id, _)| id == node.id()));
         found.expect("the customer's slot has an owner")
+    }
+
+    /// Gives the slot of the customer of [`Cluster::for_shares`] to a node at once.
+    pub fn move_slot_to(&mut self, node: usize) {
+        self.note_takeover();
+        self.assign(Slot::of(&catalog::customer(0)), node);
+    }
+
+    /// Makes a node the issuer of a slot that nobody uses.
+    pub fn give_idle_slot(&mut self, node: usize) {
+        self.assign(Slot::of("nobody"), node);
+    }
+
+    fn assign(&mut self, slot: Slot, node: usize) {
+        let leader = self.world.raft.leader.unwrap_or(node);
+        self.run_until(|world| world.nodes[leader].ledger.index() == world.raft.index());
+        let slots = vec![(slot, self.world.nodes[leader].ledger.route(slot).epoch)];
+        self.world.slots.insert(slot);
+        let to = &self.world.nodes[node];
+        let (node, boot) = (to.id(), to.boot.unwrap_or_default());
+        self.commit_now(Command::Assign(Assign { slots, node, boot }));
+    }
+
+    fn note_takeover(&mut self) {
+        let world = &mut self.world;
+        (world.watch).takeover(world.now, 0, world.scenario.shares.refunds);
+    }
+
+    /// Holds elections until this node leads.
+    pub fn make_leader(&mut self, node: usize) {
+        while self.world.raft.leader != Some(node) {
+            self.world.elect(self.world.raft.leader);
+        }
+        self.run_for(10);
+    }
+
+    /// Cuts a node off from the other nodes permanently. If it leads, another is elected at once.
+    pub fn isolate_node(&mut self, node: usize) {
+        for other in (0..self.world.nodes.len()).filter(|other| *other != node) {
+            let (node, other) = (Actor::Node(node), Actor::Node(other));
+            self.world.network.cut(&[(node, other), (other, node)]);
+        }
+        if self.world.raft.leader == Some(node) {
+            self.world.elect(Some(node));
+        }
+    }
+
+    /// Cuts the links between an edge and some nodes for a while.
+    pub fn cut_links(&mut self, edge: usize, nodes: &[usize], ms: u64) {
+        let ends = nodes
+            .iter()
+            .map(|node| (Actor::Edge(edge), Actor::Node(*node)));
+        let links = ends.flat_map(|(edge, node)| [(edge, node), (node, edge)]);
+        self.world.cut_for(links.collect(), ms);
+    }
+
+    /// Loses what a node sends to an edge for a while.
+    pub fn cut_answers(&mut self, edge: usize, node: usize, ms: u64) {
+        (self.world).cut_for(vec![(Actor::Node(node), Actor::Edge(edge))], ms);
+    }
+
+    /// Duplicates so many messages in a thousand from now on.
+    pub fn duplicate_messages(&mut self, per_mille: u64) {
+        self.world.network.profile.duplication = per_mille;
+    }
+
+    /// Lets a node ask for a confirmation, and its divider look at the time. It otherwise does that only
+    /// every 100 or 200 ms.
+    pub fn wake_divider(&mut self, node: usize) {
+        self.world.beat(node);
+        self.world.divide(node, Divider::handle_timeout);
+    }
+
+    /// The ways in which a node misbehaves while it runs.
+    pub fn handicaps(&mut self, node: usize) -> &mut Handicaps {
+        &mut self.world.nodes[node].handicaps
+    }
+
+    /// Ends the handicaps of a node, whose replica catches up at once.
+    pub fn mend_node(&mut self, node: usize) {
+        *self.handicaps(node) = Handicaps::default();
+        let (start, index) = (self.world.nodes[node].start, self.world.raft.index());
+        self.world.at(0, Event::Apply { node, start, index });
+    }
+
+    /// Kills a node.
+    pub fn kill_node(&mut self, node: usize) {
+        self.world.crash_node(node);
+    }
+
+    /// Restarts a node, which keeps its slots, and runs until it has a new boot. Returns the commands
+    /// with the buckets that it would have saved in a graceful shutdown.
+    pub fn restart_issuer(&mut self, number: usize) -> Vec<Command> {
+        let node = &mut self.world.nodes[number];
+        let (mono, divider) = (node.mono(self.world.now), node.divider.take());
+        let saved = divider.map(|it| it.into_hand_over(mono, &node.ledger));
+        self.world.crash_node(number);
+        self.world.start_node(number);
+        self.note_takeover();
+        self.run_until(|world| world.nodes[number].boot.is_some());
+        saved.unwrap_or_default()
+    }
+
+    /// Kills an edge, and runs until its next process has a session.
+    pub fn replace_edge(&mut self, edge: usize, keeps_journal: bool) {
+        self.world.edges[edge].keeps_journal = keeps_journal;
+        self.kill_edge(edge);
+        self.world.start_edge(edge);
+        self.run_until(|world| world.edges[edge].seen.session.is_some());
+    }
+
+    /// Shuts an edge down gracefully, and runs until its next process has a session.
+    pub fn restart_edge_gracefully(&mut self, edge: usize) {
+        let start = self.world.edges[edge].start;
+        self.close(edge);
+        self.run_until(|world| {
+            world.edges[edge].start > start && world.edges[edge].seen.session.is_some()
+        });
+    }
+
+    /// Suspends an edge for a while.
+    pub fn suspend_edge(&mut self, edge: usize, ms: u64) {
+        self.world.pause(Actor::Edge(edge), ms);
+    }
+
+    /// Lets the clock of one node run 1% faster than those of all other processes from now on.
+    pub fn speed_up_clock(&mut self, node: usize) {
+        let world = &mut self.world;
+        for it in &mut world.nodes {
+            it.mono.set_pace(world.now, u64::from(it.number == node));
+        }
+        (world.edges.iter_mut()).for_each(|it| it.mono.set_pace(world.now, 0));
     }
 }

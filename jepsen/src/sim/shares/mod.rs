@@ -1,16 +1,21 @@
 //! Simulates rate and concurrency limits alongside the quotas and under the same faults.
 //!
-//! `node.rs` drives a divider on each node, and `holdings.rs` reads the shares of the edges. The [`observer`] is the same
-//! source file that the core's small model of shares uses. [`usable`] checks that the limits can be
-//! used again after all faults have healed.
+//! `node.rs` drives a divider on each node, and `holdings.rs` reads the shares of the edges for the
+//! [`observer`]. [`usable`] checks that the limits can be used again after all faults have healed.
+//! The scenarios in `jepsen/tests/suite/rates` use `scripted.rs` and `clients.rs`.
 
+mod clients;
 mod holdings;
 mod node;
-#[path = "../../../../crates/core/tests/suite/shares/observer.rs"]
 mod observer;
+mod scripted;
 mod usable;
 mod watch;
 
+pub use clients::{Call, Patience, Tally};
+pub use scripted::Limit;
+
+pub(super) use clients::Clients;
 pub(super) use holdings::{Holdings, Permit};
 pub(super) use observer::Limits;
 pub(super) use usable::Usable;
@@ -53,6 +58,9 @@ pub(super) struct Setup {
     pub(super) limits: Vec<Limits>,
     /// How long a request with a permit lasts at most.
     pub(super) lasts_ms: u64,
+    /// The plan of a scripted run in TOML, and whether its rate refunds its burst after a crash.
+    plan: String,
+    pub(super) refunds: bool,
 }
 
 impl Setup {
@@ -77,6 +85,7 @@ impl Setup {
             limits: (0..customers).map(|_| limits(&mut rng)).collect(),
             // Longer than a contact lives without keepalives, too.
             lasts_ms: rng.pick(&[100, 1000, 4000, 9000]),
+            ..Self::default()
         }
     }
 

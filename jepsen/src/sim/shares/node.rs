@@ -8,6 +8,7 @@ use super::super::world::{Event, World};
 use tollgate_core::base::ids::Boot;
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
+use tollgate_core::planted;
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::message::{NodeMessage, Shares, SharesOutcome};
 use tollgate_core::shares::divider::{Divider, View};
@@ -27,7 +28,11 @@ impl World {
     ) {
         let now = self.now;
         let node = &mut self.nodes[number];
-        let mono = node.mono(now);
+        let mut mono = node.mono(now);
+        let waited_since = std::mem::replace(&mut node.divided_at, mono);
+        if planted::clock_read_before_the_frame() {
+            mono = waited_since;
+        }
         let Some(divider) = &mut node.divider else {
             return;
         };
@@ -42,7 +47,10 @@ impl World {
         while let Some(shares) = divider.poll() {
             told.push(shares);
         }
-        let commands: Vec<_> = std::iter::from_fn(|| divider.poll_command()).collect();
+        let commands = std::iter::from_fn(|| divider.poll_command());
+        let commands: Vec<_> = commands
+            .filter(|_| !node.handicaps.loses_commands)
+            .collect();
         let counts = divider.counts();
         if let Some(due) = divider.next_due() {
             let at = now + node.ms_until(now, due).max(1);

@@ -1,7 +1,8 @@
 //! [`Usable`] checks that, after all faults have healed, a single edge can again get a large part
-//! of each customer's rate and permits.
+//! of each customer's rate and permits. Then it checks that a second edge is served beside it.
 
 use super::super::check::{Check, Outcome, Purpose};
+use super::super::edge::Edge;
 use super::super::finish::Finish;
 use super::super::world::{Event, World};
 use super::{HOURLY, Wants};
@@ -23,13 +24,23 @@ const PAUSE_MS: u64 = 50;
 pub(in super::super) struct Usable {
     customer: usize,
     edge: usize,
+    /// The edge that was served before, and keeps asking for everything.
+    rival: Option<usize>,
     since: u64,
     /// Checks made of the rate.
     made: u64,
     /// When the last ones passed.
     passed: VecDeque<u64>,
-    /// The permits were in use at once.
+    /// Enough permits were in use at once.
     all_entered: bool,
+}
+
+impl Edge {
+    /// The number of its running requests that have a permit of this customer.
+    fn permits_of(&self, customer: usize) -> u64 {
+        let permits = self.requests.values().filter_map(|it| it.permit);
+        permits.filter(|it| it.customer == customer).count() as u64
+    }
 }
 
 impl World {
@@ -40,9 +51,14 @@ impl World {
             return self.end();
         }
         let edge = self.random.shares.pick(&serving);
+        self.begin_to_ask(customer, edge, None);
+    }
+
+    fn begin_to_ask(&mut self, customer: usize, edge: usize, rival: Option<usize>) {
         let usable = Usable {
             customer,
             edge,
+            rival,
             since: self.now,
             made: 0,
             passed: VecDeque::new(),
@@ -61,27 +77,22 @@ impl World {
         let Some(usable) = &mut self.usable else {
             return;
         };
-        let (customer, edge) = (usable.customer, usable.edge);
+        let (customer, edge, rival) = (usable.customer, usable.edge, usable.rival);
         let limits = self.scenario.shares.limits[customer];
-        let requests = self.edges[edge]
-            .requests
-            .values()
-            .filter_map(|it| it.permit);
-        let running = requests
-            .filter(|permit| permit.customer == customer)
-            .count() as u64;
-        let waits = self.edges[edge]
-            .checks()
-            .filter(|it| it.wants.permit)
-            .count() as u64;
-        usable.all_entered |= running * 100 >= limits.permits * DIVIDED_PERCENT;
+        let running = self.edges[edge].permits_of(customer);
+        // Beside a rival, it must get a permit and a quarter of its fair half of the rate.
+        let (permits, part) = match rival {
+            None => ((limits.permits * DIVIDED_PERCENT).div_ceil(100), 2),
+            Some(_) => (limits.permits.min(1), 8),
+        };
+        usable.all_entered |= running >= permits;
         while usable.passed.front().is_some_and(|at| at + LOOK_MS < now) {
             usable.passed.pop_front();
         }
-        let half = (limits.rate * LOOK_MS / (2 * 1000 * HOURLY)).max(1);
-        let passes = limits.rate == 0 || usable.passed.len() as u64 >= half;
+        let enough = (limits.rate * LOOK_MS / (part * 1000 * HOURLY)).max(1);
+        let passes = limits.rate == 0 || usable.passed.len() as u64 >= enough;
         if passes && usable.all_entered {
-            return self.use_shares(customer + 1);
+            return self.use_shares_beside(customer, edge, rival.is_none());
         }
         let serves_in = if self.scenario.is_calm() {
             SERVE_MS
@@ -95,34 +106,58 @@ impl World {
                 now - usable.since,
                 usable.passed.len()
             );
-            return self.truth.fail("P2 usable again", None, text);
+            let check = rival.map_or("P2 usable again", |_| "P2 all are served");
+            return self.truth.fail(check, None, text);
         }
         let due = 2 * limits.rate * (now - usable.since) / (1000 * HOURLY);
-        let by_rate = if passes { 0 } else { due - usable.made };
+        let (by_rate, all_entered) = (due - usable.made, usable.all_entered);
         usable.made = due;
-        let by_permit = if usable.all_entered {
-            0
-        } else {
-            limits.permits.saturating_sub(running + waits)
-        };
-        let wants = (0..by_rate).map(|_| Wants {
-            rate: 1,
-            permit: false,
-        });
-        for wants in wants.chain((0..by_permit).map(|_| Wants {
-            rate: 0,
-            permit: true,
-        })) {
-            let mut check = Check::new(customer, None, 1, Purpose::Shares);
-            check.wants = wants;
-            self.check(edge, check);
+        self.ask_for_shares(
+            edge,
+            customer,
+            if passes { 0 } else { by_rate },
+            !all_entered,
+        );
+        if let Some(rival) = rival {
+            self.ask_for_shares(rival, customer, by_rate, true);
         }
         self.at(PAUSE_MS, Event::Finish(Finish::Use));
     }
 
+    /// Lets another edge ask beside the first one that was served, or goes on to the next customer.
+    fn use_shares_beside(&mut self, customer: usize, served: usize, is_first: bool) {
+        let other = self.serving().into_iter().find(|edge| *edge != served);
+        let Some(edge) = other.filter(|_| is_first) else {
+            return self.use_shares(customer + 1);
+        };
+        self.begin_to_ask(customer, edge, Some(served));
+    }
+
+    /// Makes so many checks of the rate, and perhaps asks for all permits that the edge does not use.
+    fn ask_for_shares(&mut self, edge: usize, customer: usize, by_rate: u64, wants_permits: bool) {
+        let waits = self.edges[edge].checks().filter(|it| it.wants.permit);
+        let has = self.edges[edge].permits_of(customer) + waits.count() as u64;
+        let permits = self.scenario.shares.limits[customer].permits;
+        let by_permit = u64::from(wants_permits) * permits.saturating_sub(has);
+        for number in 0..by_rate + by_permit {
+            let mut check = Check::new(customer, None, 1, Purpose::Shares);
+            check.wants = Wants {
+                rate: u64::from(number < by_rate),
+                permit: number >= by_rate,
+            };
+            self.check(edge, check);
+        }
+    }
+
     /// A check of [`Self::look_at_shares`] ended.
-    pub(in super::super) fn share_check_ended(&mut self, wants: Wants, outcome: Outcome) {
+    pub(in super::super) fn share_check_ended(
+        &mut self,
+        edge: usize,
+        wants: Wants,
+        outcome: Outcome,
+    ) {
         if let Some(usable) = &mut self.usable
+            && usable.edge == edge
             && wants.rate > 0
             && outcome == Outcome::Admitted
         {

@@ -9,6 +9,7 @@ use super::interface::Replies;
 use super::links::Links;
 use super::{DriverReply, Fenced, Output, Wake};
 use crate::api::status::TrafficCounts;
+use crate::base::planted;
 use crate::cells::quota::EdgeCell;
 use crate::cells::share::{ShareCell, SlotContacts};
 use crate::principal::{Caller, OpenCells, PERMITS};
@@ -31,6 +32,9 @@ const PERMITS_COME_MS: u64 = 1000 + DIVIDE_MS;
 
 /// The most rates that are kept open only to repay their debts.
 const DEBTORS_MAX: usize = 100_000;
+
+/// The most rates that are kept open only because their shares have units.
+const HOLDERS_MAX: usize = 100_000;
 
 /// The sharer, the deadlines of its shares, and the checks that wait for it.
 pub(super) struct Rates {
@@ -215,16 +219,24 @@ impl Rates {
 
     /// Measures the demand on every account, and closes those that no caller refers to. `since` is the
     /// time of the last pass, if passes have left some accounts out.
+    ///
+    /// Closing a rate would discard the units of its share, and a slow rate takes long to refill them.
+    /// It therefore stays open until its issuer has taken the unused share back.
     pub(super) fn observe(&mut self, now: Mono, since: Option<Mono>) {
         if let Some(since) = since {
             self.sharer.skip_until(since);
         }
         self.sharer.observe(now);
-        let mut debtors = Vec::new();
+        let (mut debtors, mut holders) = (Vec::new(), 0);
         self.sharer.let_go(now, |account, cell| {
             let owes = debtors.len() < DEBTORS_MAX && cell.debt() > 0;
             debtors.extend(owes.then(|| account.clone()));
-            !owes && cell.is_unshared()
+            if owes || !cell.is_unshared() {
+                return false;
+            }
+            let is_kept = holders < HOLDERS_MAX && !cell.is_of_permits() && cell.level() > 0;
+            holders += usize::from(is_kept);
+            !is_kept
         });
         self.has_debts = !debtors.is_empty();
         for account in debtors {
@@ -307,6 +319,13 @@ impl Rates {
 
     fn end_ask(&mut self, now: Mono, ask: AskNo, end: AskEnd) {
         restore(self.credited.remove(&ask).filter(|_| end != AskEnd::Passes));
+        planted!(ask_answer_used_twice, {
+            if !self.asked.contains_key(&ask)
+                && let Some((_, other)) = self.asked.pop_first()
+            {
+                self.asked.insert(ask, other);
+            }
+        });
         let Some((wake, account, units)) = self.asked.remove(&ask) else {
             return self.end_repayment(now, ask, end);
         };

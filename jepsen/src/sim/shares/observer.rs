@@ -1,9 +1,7 @@
 //! The observer checks the invariants of one rate and its permits, from what the cells hold and
 //! which checks pass in real time. It shares no arithmetic with the core.
 //!
-//! Each check is named after its invariant, and the first violation is kept with its message. The
-//! cluster simulator (`jepsen/src/sim/shares`) includes this file too, so it must not depend on the
-//! model's world.
+//! Each check is named after its invariant, and the first violation is kept with its message.
 
 use std::collections::BTreeMap;
 use tollgate_core::base::ids::{AskNo, Boot, Units};
