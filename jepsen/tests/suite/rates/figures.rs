@@ -10,13 +10,14 @@ fn used(tallies: &[Tally], rate: u64, seconds: u64) -> f64 {
     sum(tallies, |it| it.passed) as f64 * 100.0 / wanted.min(rate * seconds) as f64
 }
 
-/// Prints the median and the worst of some times in ms, and returns them.
-fn median_and_worst(name: &str, times: impl Iterator<Item = u64>) -> (u64, u64) {
+/// Prints the median, the 95th percentile and the worst of some times in ms, and returns them.
+fn summary(name: &str, times: impl Iterator<Item = u64>) -> [u64; 3] {
     let mut times: Vec<u64> = times.collect();
     times.sort_unstable();
-    let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
-    println!("{name}: median {median} ms, worst {worst} ms");
-    (median, worst)
+    let [median, most, worst] =
+        [50, 95, 100].map(|percent| times[(times.len() - 1) * percent / 100]);
+    println!("{name}: median {median} ms, 95% within {most} ms, worst {worst} ms");
+    [median, most, worst]
 }
 
 #[test]
@@ -50,11 +51,11 @@ fn a_contested_rate_is_used() {
 }
 
 /// Three edges want all there is, and a fourth begins to want as much. The fewer checks come, the
-/// longer it takes to tell a change from chance.
+/// longer it takes to tell a change from chance. Checks come at random times, so there is no worst case.
 #[test]
 fn shares_follow_demand() {
     for (rate, burst) in [(100, 50), (40, 40), (20, 20)] {
-        let times = seeds(60).map(|seed| {
+        let times = seeds(600).map(|seed| {
             let mut cluster = rated(seed, (rate, burst), &[rate, rate, rate, seed % 3]);
             cluster.run_for(seed % 60 * 7);
             cluster.set_demand(3, rate * HOURLY);
@@ -63,8 +64,8 @@ fn shares_follow_demand() {
                 it.share(3).refill.units_per_hour() >= most_of_fair
             })
         });
-        let (median, worst) = median_and_worst(&format!("80% of a fair share of {rate}/s"), times);
-        assert!(worst <= 2000 && (median <= 1000 || seeds(60).count() < 60));
+        let [median, most, _] = summary(&format!("80% of a fair share of {rate}/s"), times);
+        assert!(most <= 2000 && (median <= 1000 || seeds(600).count() < 60));
     }
 }
 
@@ -78,7 +79,7 @@ fn a_late_edge_is_served_at_once_and_not_starved() {
         assert!(passed >= 40, "seed {seed}: {passed}");
         first_ms
     });
-    assert!(median_and_worst("a late edge's first check", times).1 <= 1000);
+    assert!(summary("a late edge's first check", times)[2] <= 1000);
 }
 
 #[test]
@@ -128,7 +129,7 @@ fn a_takeover_refuses_nobody_who_holds_a_share() {
             took_ms
         });
         let name = format!("a new share after a takeover, lost edge: {loses_edge}");
-        assert!(median_and_worst(&name, times).1 <= most_ms);
+        assert!(summary(&name, times)[2] <= most_ms);
     }
 }
 

@@ -300,7 +300,10 @@ fn a_hundred_rates_take_no_more_messages() {
 fn thousands_of_rates_take_no_more_messages() {
     // In the last row, a tenth of all accounts moves on each tick.
     let flat = FLAT.into_iter().chain([(30, &[50, 20, 5][..])]);
-    assert_all(flat, |row| is_cheap(3334, row, 4.0));
+    // Among thousands of rates of 10 a second, a few leave saturation by chance. Their checks then ask
+    // the issuer for three seconds, until the rate is saturated again.
+    let most = |row| if row == FLAT[3] { 10.0 } else { 4.0 };
+    assert_all(flat, |row| is_cheap(3334, row, most(row)));
     // Checks ask here, so only what passes is judged.
     let asking = [
         (100, [30, 10, 5]),
