@@ -14,13 +14,15 @@ fn the_same_seed_gives_the_same_trace() {
 
 /// Seeds that once found a fault in the real edge. What earlier models found is in the core's
 /// `found_by_simulation`.
-const FOUND: [u64; 10] = [
+const FOUND: [u64; 11] = [
     // A check that was short of two quotas tried again without end if only the later one was refused.
     3, 8, 19, 31,
     // A check tried again past its deadline while the published status said that the edge was ready.
     11, 178,
     // A closing edge sent a late request for a lease, and took the answer for a second process.
     172, 180, 321, 1178,
+    // An edge took the repeated answer to a closed lease for a new grant.
+    1928,
 ];
 
 #[test]

@@ -410,7 +410,11 @@ impl<C: LesseeCell> LeasedAccount<C> {
             return;
         }
         if self.replaced_leases.len() == REPLACED_MAX {
-            self.replaced_leases.remove(0);
+            // A number is forgotten for all issuers at once. If one of its openings stayed, the grants
+            // of a forgotten one would be taken for new.
+            let oldest = self.replaced_leases[0].lease_no;
+            self.replaced_leases
+                .retain(|lease| lease.lease_no != oldest);
         }
         self.replaced_leases.push(ReplacedLease {
             epoch,
@@ -566,6 +570,15 @@ impl<C: LesseeCell> LeasedAccount<C> {
     pub(super) fn close(&mut self) {
         if !self.closing || self.surrendered_total > self.surrender_taken {
             return;
+        }
+        // If another issuer was asked under this number too, a repeated answer would otherwise look
+        // like the grant of an opening that this row has never had.
+        let has_number = |lease: &ReplacedLease| lease.lease_no == self.lease_no;
+        if let Some(epoch) = self
+            .epoch
+            .filter(|_| self.replaced_leases.iter().any(has_number))
+        {
+            self.remember_replaced(epoch, self.lease_no, self.granted_seen);
         }
         self.epoch = None;
         self.answered = false;
