@@ -71,7 +71,11 @@ impl JournalDisk for JournalFile {
 
     fn replace(&mut self, bytes: &[u8]) -> io::Result<()> {
         let new = with_suffix(&self.path, ".new");
-        let mut file = File::create(&new)?;
+        // A crash may have left this file behind, and only a new one gets the journal's permissions.
+        if new.try_exists()? {
+            std::fs::remove_file(&new)?;
+        }
+        let mut file = open_file(&new)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         std::fs::rename(&new, &self.path)?;

@@ -31,6 +31,8 @@ use tollgate_core::base::ids::NodeId;
 const EVENTS_MAX: usize = 1024;
 /// The most requests or events that are handled before the outputs are carried out.
 const BATCH: usize = 512;
+/// How long an edge that stops waits for a write to its journal, so that a stalled disk cannot hang it.
+const LAST_WRITE_WAIT: Duration = Duration::from_secs(5);
 
 /// The state of the task that runs the driver.
 pub(crate) struct Shell {
@@ -75,6 +77,15 @@ impl Shell {
     /// Runs until the edge is closed or all its handles are dropped. After a close, returns the
     /// result and the channel to send it on.
     async fn run(mut self) -> Option<(oneshot::Sender<Left>, Left)> {
+        let end = self.drive().await;
+        // The last write may hold a report that the next start must send. Dropping the set would
+        // cancel it if its thread has not begun.
+        let _ = tokio::time::timeout(LAST_WRITE_WAIT, self.writing.join_next()).await;
+        self.writing.detach_all();
+        end
+    }
+
+    async fn drive(&mut self) -> Option<(oneshot::Sender<Left>, Left)> {
         loop {
             let now = clock::now();
             while let Some(output) = self.driver.poll_output(now) {
@@ -173,5 +184,31 @@ impl Shell {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::testing::driver;
+
+    #[test]
+    fn a_write_that_waits_for_a_thread_is_not_cancelled_when_the_edge_stops() {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.max_blocking_threads(1).enable_time().build();
+        runtime.unwrap().block_on(async {
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            tokio::task::spawn_blocking(move || released.recv());
+            let (mut shell, _) = Shell::new(driver(clock::now(), 1), mpsc::channel(1).1, None);
+            let (wrote, written) = oneshot::channel();
+            shell.writing.spawn_blocking(move || {
+                wrote.send(()).unwrap();
+                Err(JournalError::Locked {
+                    path: "journal".into(),
+                })
+            });
+            tokio::join!(biased; shell.run(), async { drop(release) });
+            assert_eq!(written.await, Ok(()));
+        });
     }
 }

@@ -346,3 +346,18 @@ fn dates_outlast_a_crash_and_a_compaction() {
     drop(journal);
     assert_eq!(open(&folder).unwrap().kept().records(), records);
 }
+
+#[cfg(unix)]
+#[test]
+fn only_its_owner_may_read_a_journal_after_a_compaction() {
+    use std::os::unix::fs::PermissionsExt;
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("journal.new"), "left by a crash").unwrap();
+    let mut journal = open(&folder).unwrap();
+    journal.append(&[session()]).unwrap();
+    journal.cut().unwrap();
+    let permissions = std::fs::metadata(journal.path()).unwrap().permissions();
+    assert_eq!(permissions.mode() & 0o777, 0o600);
+    drop(journal);
+    open(&folder).unwrap();
+}
