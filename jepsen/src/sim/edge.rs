@@ -102,6 +102,8 @@ pub(super) struct Edge {
     /// It crashes while it writes its next report.
     pub(super) crashes_at_next_write: bool,
     pub(super) leaving: Leaving,
+    /// True if it was told to leave after all faults had ended.
+    pub(super) must_close_cleanly: bool,
     /// The result of its graceful shutdown, until it starts again.
     pub(super) left: Option<Left>,
 }
@@ -465,6 +467,10 @@ impl World {
                     true => {
                         self.reach(Situation::EdgeLeft);
                         self.end_process(number);
+                    }
+                    false if self.edges[number].must_close_cleanly => {
+                        let text = format!("{me} could not close on a healthy network: {left:?}");
+                        self.truth.fail("L liveness", None, text);
                     }
                     false => self.crash_edge(number),
                 }

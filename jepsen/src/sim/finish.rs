@@ -5,6 +5,7 @@
 
 use super::calendar::Counter;
 use super::check::{Check, Outcome, Purpose};
+use super::edge::Leaving;
 use super::meters;
 use super::naive::goes_at;
 use super::node::{Node, TIME_MS};
@@ -103,6 +104,15 @@ impl World {
             }
             Finish::Heal => self.heal(),
             Finish::Settle { since } => match self.unsettled() {
+                None if self.must_test_closing() => {
+                    let edge = &mut self.edges[0];
+                    edge.leaving = Leaving::Draining;
+                    // An edge cannot close a session that another process has opened.
+                    edge.must_close_cleanly = !edge.seen.has_twin;
+                    self.has_tested_closing = true;
+                    let since = self.now;
+                    self.at(200, Event::Finish(Finish::Settle { since }));
+                }
                 None => self.settled(),
                 Some(what) if self.now > since + SETTLE_MS => {
                     let text = format!("{SETTLE_MS} ms after everything healed, {what}");
@@ -150,6 +160,12 @@ impl World {
         self.at(500, Event::Finish(Finish::Settle { since }));
     }
 
+    /// True if this run has yet to shut an edge down after the faults. A quarter of the runs do that,
+    /// because a close that fails during the faults counts as a crash.
+    fn must_test_closing(&self) -> bool {
+        self.scenario.seed % 4 == 1 && !self.has_tested_closing
+    }
+
     /// What is not as it should be yet.
     fn unsettled(&self) -> Option<String> {
         if !self.raft.all_asked_are_committed() {
@@ -190,7 +206,10 @@ impl World {
 
     fn edge_unsettled(&self, number: usize) -> Option<&'static str> {
         let edge = &self.edges[number];
-        let process = edge.process.as_ref()?;
+        let Some(process) = &edge.process else {
+            // The first edge always comes back.
+            return (number == 0).then_some("is down");
+        };
         let status = process.with(tollgate_edge::Edge::status);
         let mut links = edge
             .links

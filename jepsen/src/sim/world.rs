@@ -249,6 +249,8 @@ pub(super) struct World {
     pub(super) end_at: u64,
     pub(super) probe: Option<Probe>,
     pub(super) usable: Option<Usable>,
+    /// True once an edge was told to leave after the faults.
+    pub(super) has_tested_closing: bool,
     pub(super) done: bool,
 }
 
@@ -327,6 +329,7 @@ impl World {
             end_at: scenario.run_ms,
             probe: None,
             usable: None,
+            has_tested_closing: false,
             done: false,
             scenario,
             script,

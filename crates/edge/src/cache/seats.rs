@@ -1,6 +1,6 @@
 //! [`SeatCache`]: what this edge has been told about the seats of users.
 //!
-//! Checks read it without a lock or an allocation. `driver/seats.rs` fills it and bounds its size.
+//! Checks read it without a lock or an allocation. `driver/seats/` fills it and bounds its size.
 
 use super::authorize::Stop;
 use super::map::PrincipalMap;

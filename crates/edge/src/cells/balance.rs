@@ -1,7 +1,7 @@
 //! [`Balance`]: what this edge owes to one rate, or has paid to it in excess.
 //!
 //! Usage that is known only afterwards is a *debt*. It is repaid with real units, from the edge's
-//! share or from the issuer (`driver/repayments.rs`), and the edge admits nothing meanwhile.
+//! share or from the issuer (`driver/rates/repayments.rs`), and the edge admits nothing meanwhile.
 //!
 //! Units that a reservation did not use are a *credit*, which later checks spend first. A credit
 //! shrinks as fast as the rate refills, counted from when its units were taken. Had they stayed in

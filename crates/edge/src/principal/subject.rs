@@ -4,7 +4,7 @@
 //! the requests that name neither. Each user or address has a principal under its own hash
 //! ([`HashKeys::subject_hash`]), with its own cells for those limits and shared cells for the
 //! others. A subject is only reached through its credential, so revoking a key cuts off its
-//! subjects at once. `driver/subjects.rs` creates them.
+//! subjects at once. `driver/callers/subjects.rs` creates them.
 
 use crate::api::Request;
 use crate::principal::credential::{Hash, HashKeys};

@@ -133,8 +133,8 @@ const EDGE_PER_SECOND: u64 = 10;
 const EDGES_SETTLE_MS: u64 = 15_000;
 
 const ENTRIES_MAX: u64 = 500;
-/// With ten times the edges.
-const ENTRIES_GROWTH_MAX: Growth = Growth(150);
+/// The growth of commits with ten times the edges. Entries grow more, because a large batch is split.
+const BATCHES_GROWTH_MAX: Growth = Growth(150);
 const WORK_GROWTH_MAX: Growth = Growth(1200);
 
 /// A cluster that has settled with so many edges.
@@ -164,6 +164,7 @@ pub(super) fn many_edges(clock: Option<Clock>) -> [Figure; 2] {
     });
     let busier = busier(clock, few, many);
     let entries = Growth::of(few, many, |traffic| traffic.entries);
+    let batches = Growth::of(few, many, |traffic| traffic.batches);
     let work = [
         Growth::of(few, many, Traffic::messages),
         Growth::of(few, many, |traffic| traffic.lines),
@@ -181,12 +182,11 @@ pub(super) fn many_edges(clock: Option<Clock>) -> [Figure; 2] {
         },
         Figure {
             text: format!(
-                "as many against a tenth of them: log entries {entries} (at most {ENTRIES_GROWTH_MAX}), from batches {}; \
+                "as many against a tenth of them: log entries {entries}, from batches {batches} (at most {BATCHES_GROWTH_MAX}); \
                  messages of the servers {messages}, lines in them {lines}, commands applied {commands}{} (each at most {WORK_GROWTH_MAX})",
-                Growth::of(few, many, |traffic| traffic.batches),
                 in_words(busier)
             ),
-            is_met: entries.0 <= ENTRIES_GROWTH_MAX.0
+            is_met: batches.0 <= BATCHES_GROWTH_MAX.0
                 && work
                     .iter()
                     .chain(busier.iter().filter(|_| IS_TIME_OF_NODES))

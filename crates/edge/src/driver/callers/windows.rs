@@ -9,6 +9,7 @@
 use super::registry::Origin;
 use super::{Callers, Context};
 use crate::api::Reason;
+use crate::base::planted;
 use crate::driver::{DriverReply, Wake};
 use crate::principal::credential::Hash;
 use crate::principal::{CachedPrincipal, Caller, Parts};
@@ -37,7 +38,10 @@ const LAST_LOOK_MS: u64 = 1500;
 impl Callers {
     /// Schedules the preparation of the windows that follow those which end at `ends_at`.
     pub(super) fn schedule_windows(&mut self, hash: Hash, ends_at: LedgerTime) {
-        let lead_ms = EARLY_MS - hash.spread(SPREAD_MS);
+        let mut lead_ms = EARLY_MS - hash.spread(SPREAD_MS);
+        planted!(next_window_without_the_early_bound, {
+            lead_ms = u64::MAX;
+        });
         let early = LedgerTime(ends_at.0.saturating_sub(lead_ms));
         let is_endless = ends_at == LedgerTime::NEVER;
         (self.registry).set_due(hash, if is_endless { ends_at } else { early });
