@@ -67,7 +67,7 @@ impl SharerCell for EmptyCell {
 fn route(epoch: u64, owner: (NodeId, Boot)) -> Route {
     Route {
         slot: Slot::of(ACME),
-        epoch: Epoch(epoch.try_into().unwrap()),
+        epoch: Epoch(epoch),
         owner: Some(owner),
     }
 }
