@@ -46,7 +46,7 @@ impl<'a> TokenParts<'a> {
 pub struct Me {
     /// The name of the certificate or token.
     pub name: String,
-    /// `admin`, `operator`, `billing` or `viewer`.
+    /// `admin`, `operator`, `billing`, `support` or `viewer`.
     pub role: String,
     /// The name in the certificate that the caller uses, or that its token goes back to.
     pub person: String,
@@ -66,7 +66,7 @@ pub struct CreateToken {
     #[schema(pattern = "^[A-Za-z0-9][A-Za-z0-9._@+-]{0,39}$")]
     pub name: String,
     /// An admin may choose any role. Everybody else must give their own.
-    #[schema(pattern = "^(admin|operator|billing|viewer)$")]
+    #[schema(pattern = "^(admin|operator|billing|support|viewer)$")]
     pub role: String,
     /// How long the token is valid, up to 366 days. A token that is created with another token
     /// expires with that one at the latest.
@@ -84,7 +84,7 @@ pub struct Token {
     pub id: String,
     /// What the token is for.
     pub name: String,
-    /// `admin`, `operator`, `billing` or `viewer`.
+    /// `admin`, `operator`, `billing`, `support` or `viewer`.
     pub role: String,
     /// The name in the certificate at the root of the chain of tokens that created this one.
     pub person: String,
@@ -253,7 +253,7 @@ pub struct AccessGrant {
     pub name: String,
     /// The name under which the audit log records its changes.
     pub principal: String,
-    /// `admin`, `operator`, `billing` or `viewer`.
+    /// `admin`, `operator`, `billing`, `support` or `viewer`.
     pub role: String,
     /// `active`, `expired` or `revoked` for a token, and `seen` for a certificate.
     pub status: String,

@@ -20,5 +20,6 @@ pub mod ledger;
 pub mod schema;
 pub mod statements;
 pub mod stored;
+pub mod support;
 pub mod traffic;
 pub mod usage;

@@ -5,7 +5,7 @@
 use serde::de::{self, DeserializeOwned, value::StrDeserializer};
 use std::fmt;
 use tollgate_core::model::{account, catalog, routes, terms};
-use tollgate_core::protocol::audit;
+use tollgate_core::protocol::{audit, portal};
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
@@ -34,6 +34,8 @@ schemas! {
     LicenseStatus of catalog::LicenseStatus: "Whether a license allows use.",
     OnSwitch of catalog::OnSwitch: "What a change of plan does to open windows.",
     ChargeOn of routes::ChargeOn: "Which responses of a route are charged.",
+    Ending of terms::Ending: "Why a caller will stop being accepted.",
+    PortalArea of portal::PortalArea: "A part of the customer portal.",
     AuditAction of audit::Action: "What a change did to a record.",
 }
 

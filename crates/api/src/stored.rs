@@ -6,8 +6,8 @@
 use crate::catalog::{
     Allowance, Amount, Calendar, CalendarChanges, CountedPlan, Customer, DeclaredCaller, Feature,
     FormerPlan, IdentityProvider, KeyTerms, License, LicenseTerms, Limit, LimitTerms, Meter,
-    Override, Plan, PlanTerms, Quota, RateLimit, Route, ScheduledChange, SeatTerms, SwitchedWindow,
-    TimeZone,
+    OauthClientId, Override, Plan, PlanTerms, Quota, RateLimit, Route, ScheduledChange, SeatTerms,
+    SigningKeyId, SwitchedWindow, TimeZone,
 };
 use crate::ledger::{AuditEntry, AuditRevision};
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,9 +126,9 @@ values! {
     };
     key_details::DeclaredCaller => DeclaredCaller: |caller| match caller {
         Self::OauthClient { provider, id } => {
-            DeclaredCaller::OauthClient { provider: provider.show(), id: id.clone() }
+            DeclaredCaller::OauthClient(OauthClientId { provider: provider.show(), id: id.clone() })
         }
-        Self::SigningKey { id } => DeclaredCaller::SigningKey { id: id.clone() },
+        Self::SigningKey { id } => DeclaredCaller::SigningKey(SigningKeyId { id: id.clone() }),
         Self::Anonymous => DeclaredCaller::Anonymous,
     };
 }

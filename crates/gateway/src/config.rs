@@ -4,8 +4,8 @@ use crate::auth::oauth::OAuthConfig;
 use crate::auth::signature::SignaturePolicy;
 use crate::features::Features;
 use crate::guard::{
-    AbuseGuard, CorsConfig, HeaderRules, MANY_NETWORKS_DEFAULT, PenaltyBoxConfig, SettingError,
-    TestKeys,
+    AbuseGuard, CorsConfig, DecisionLogConfig, HeaderRules, MANY_NETWORKS_DEFAULT,
+    PenaltyBoxConfig, SettingError, TestKeys,
 };
 use crate::proxy::UpstreamUrl;
 use serde::Deserialize;
@@ -36,6 +36,8 @@ pub struct GatewayConfig {
     /// How OAuth access tokens are verified.
     #[serde(default)]
     pub oauth: OAuthConfig,
+    /// The log of decisions. It is off if this is `None`.
+    pub decision_log: Option<DecisionLogConfig>,
 }
 
 /// The `[http]` section: the HTTP API, and how all adapters read requests and shut down.
@@ -234,6 +236,7 @@ impl GatewayConfig {
             grpc: None,
             proxy: None,
             oauth: OAuthConfig::default(),
+            decision_log: None,
         }
     }
 
@@ -246,6 +249,9 @@ impl GatewayConfig {
         self.http.header_rules()?;
         self.http.abuse_guard()?;
         self.oauth.validate()?;
+        self.decision_log
+            .iter()
+            .try_for_each(DecisionLogConfig::validate)?;
         let (http, shortest) = (&self.http, Duration::from_millis(100));
         let mut durations = vec![
             ("http.idle_timeout", http.idle_timeout, shortest),

@@ -3,7 +3,7 @@
 use crate::api::{self, AppState};
 use crate::auth::Authenticator;
 use crate::config::GatewayConfig;
-use crate::guard::SettingError;
+use crate::guard::{DecisionLog, SettingError};
 use crate::layer::TollgateLayer;
 use crate::open_files;
 #[cfg(feature = "proxy")]
@@ -59,7 +59,15 @@ impl Gateway {
     pub fn open(edge: Edge, config: &GatewayConfig) -> Result<Self, GatewayError> {
         config.validate()?;
         let rules = config.http.header_rules()?;
-        let abuse = config.http.abuse_guard()?;
+        let mut abuse = config.http.abuse_guard()?;
+        abuse.log = config
+            .decision_log
+            .as_ref()
+            .map(DecisionLog::open)
+            .transpose()?;
+        if rules.refuses_test_keys() {
+            edge.explain_test_keys_as_refused();
+        }
         let listeners =
             1 + usize::from(config.grpc.is_some()) + usize::from(config.proxy.is_some());
         let descriptors = open_files::per_listener(listeners);
@@ -153,7 +161,21 @@ impl Gateway {
             tokio::time::sleep(delay).await;
             drop(close);
         };
+        let flushed = self.flush_decision_log();
         tokio::join!(drain, self.listen(closing));
+        flushed.await;
+    }
+
+    /// Returns a future that writes what the decision log holds when it is awaited. Closing the edge ends
+    /// the open reservations, which adds their lines.
+    #[doc(hidden)]
+    pub fn flush_decision_log(&self) -> impl Future<Output = ()> + use<> {
+        let log = self.state.abuse.log.clone();
+        async move {
+            if let Some(log) = log {
+                log.flush().await;
+            }
+        }
     }
 
     /// Runs the listeners until `closing` closes. The future is boxed so that the servers are compiled

@@ -57,7 +57,9 @@ pub use config::{
     UpstreamSecretConfig,
 };
 pub use gateway::{Gateway, GatewayError};
-pub use guard::{CorsConfig, HeaderRules, PenaltyBoxConfig, SettingError, TestKeys};
+pub use guard::{
+    CorsConfig, DecisionLogConfig, HeaderRules, PenaltyBoxConfig, SettingError, TestKeys,
+};
 pub use layer::{Attributes, Caller, EndUser, GuardedBody, Permit, Tollgate, TollgateLayer};
 pub use open_files::raise_open_file_limit;
 pub use proxy::UpstreamUrl;

@@ -38,6 +38,8 @@ fn the_released_edge_uses_a_quota_exactly_and_settles_it() {
     until("the edge to learn of the revocation", || {
         (reason(&cluster, &credential) == "credential_revoked").then_some(())
     });
+    let explained = cluster.admin(&["explain", "--key", key["id"].as_str().unwrap()]);
+    explained.fails(Exit::Unavailable, &["edge of release 0.3.0"]);
     let log = cluster.edge_log();
     assert!(!log.contains("decode"), "a node sent something new: {log}");
     cluster.stop_edge();

@@ -1,5 +1,6 @@
 //! Data that a released build stored opens completely. `tests/fixtures/README.md` describes the archives.
 
+use crate::guarding::client::{bearer, request};
 use crate::process::{Exit, Process, Said, post, run, until};
 use serde_json::{Value, json};
 use std::fs;
@@ -11,8 +12,9 @@ use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_ports::Ports;
 
 /// The ports in the archives. The members' addresses are part of the stored data, so they are fixed.
-const PORTS: [u16; 7] = [7121, 7122, 7123, 7221, 7222, 7223, 8121];
+const PORTS: [u16; 10] = [7121, 7122, 7123, 7221, 7222, 7223, 7421, 7422, 7423, 8121];
 const ALL_NODES: &str = "127.0.0.1:7221,127.0.0.1:7222,127.0.0.1:7223";
+const PORTAL: &str = "127.0.0.1:7421";
 const EDGE: &str = "127.0.0.1:8121";
 
 /// Every archive, with the cluster version of its data.
@@ -135,6 +137,9 @@ fn opens_completely(archive: &str, cluster_version: u32) {
     ])
     .json(Exit::Ok);
 
+    if cluster_version >= 4 {
+        portal_sessions_go_on(&fixture);
+    }
     keys_are_answered_as_before(&fixture);
     only_the_command_raises_the_version(&fixture, cluster_version);
     keys_are_answered_as_before(&fixture);
@@ -143,6 +148,24 @@ fn opens_completely(archive: &str, cluster_version: u32) {
         edge.stop();
         drop(nodes);
         open_periods_close_and_closed_ones_stay(&fixture);
+    }
+}
+
+fn portal_sessions_go_on(fixture: &Fixture) {
+    for prefix in ["extra", "tail"] {
+        let tokens = fixture.expected(&format!("portal-{prefix}.json"));
+        let ask = |start, token: &str| {
+            let header = bearer(tokens[token].as_str().unwrap());
+            until(start, || {
+                Some(request(PORTAL.parse().unwrap(), start, &[&header]))
+                    .filter(|it| it.status != 503)
+            })
+        };
+        ask("POST /portal/v1/open", "link").problem(401);
+        ask("GET /portal/v1/keys", "closed").problem(401);
+        let keys = ask("GET /portal/v1/keys", "session").json();
+        assert_eq!(keys["keys"].as_array().unwrap().len(), 1);
+        assert_eq!(keys["keys"][0]["name"], "own");
     }
 }
 

@@ -1,108 +1,10 @@
-// Drives the console of a `tollgate dev` that was started with catalog.toml, using only the keyboard.
-//
-// Usage: node drive.js GREETING TLS_DIRECTORY
-// GREETING is the JSON that `dev` printed. The directory also has a certificate of the admin `bea`.
+// Drives every page of the console, using only the keyboard. steps.js says how to run it.
 
 import assert from 'node:assert/strict';
-import { randomUUID } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { DEADLINE_MS, faults, hasFocus, launch, newPage, press, tabTo, type } from './browser.js';
+import { hasFocus, newPage, press, tabTo, type } from './browser.js';
+import { MARKUP, admin, closeDialog, consoleUrl, edgeSays, giveReason, greeting, heading, open, run, shows, takeSecret, tls } from './steps.js';
 
 /** @import { Browser, Page } from 'playwright-core' */
-
-const [greeting, tls] = [JSON.parse(process.argv[2]), process.argv[3]];
-const [consoleUrl, adminToken] = greeting.console.split('#token=');
-const MARKUP = '<img src=x onerror=alert(1)><b id="injected">&amp;</b>';
-
-/**
- * Repeats `look` until it returns something.
- * @template T
- * @param {string} what
- * @param {() => Promise<T | false>} look
- * @returns {Promise<T>}
- */
-async function until(what, look) {
-  const deadline = Date.now() + DEADLINE_MS;
-  for (;;) {
-    const found = await look();
-    if (found) return found;
-    assert.ok(Date.now() < deadline, `waited too long for ${what}`);
-    await sleep(50);
-  }
-}
-
-/**
- * Calls the admin API as the console's first user.
- * @param {string} method
- * @param {string} path
- * @param {object} [body]
- * @returns {Promise<any>}
- */
-function admin(method, path, body) {
-  const headers = { Authorization: `Bearer ${adminToken}`, 'Content-Type': 'application/json', 'Idempotency-Key': randomUUID() };
-  return until(path, async () => {
-    const request = { method, headers, body: body && JSON.stringify({ reason: 'a test', ...body }) };
-    const response = await fetch(`http://${greeting.admin}/admin/v1${path}`, request).catch(() => null);
-    // The node closes old connections, which can coincide with a request.
-    if (response === null) return false;
-    const answer = await response.json();
-    assert.ok(response.ok || response.status >= 503, `${method} ${path}: ${JSON.stringify(answer)}`);
-    return response.ok && answer;
-  });
-}
-
-/**
- * Checks a key at the edge until the edge gives this reason.
- * @param {string} credential
- * @param {string} reason
- */
-function edgeSays(credential, reason) {
-  return until(`the reason ${reason}`, async () => {
-    const body = JSON.stringify({ credential, method: 'GET', path: '/v1/orders' });
-    const request = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body };
-    const response = await fetch(`http://${greeting.http}/v1/check`, request).catch(() => null);
-    if (response === null) return false;
-    const answer = await response.json();
-    assert.ok(response.ok, JSON.stringify(answer));
-    return answer.reason === reason;
-  });
-}
-
-/** @type {(page: Page, title: string) => Promise<void>} */
-const heading = (page, title) => page.getByRole('heading', { level: 1, name: title, exact: true }).waitFor();
-
-/** @type {(page: Page, text: string | RegExp) => Promise<void>} */
-const shows = (page, text) => page.locator('main').getByText(text).first().waitFor();
-
-/** @type {(page: Page, title: string) => Promise<void>} */
-async function open(page, title) {
-  await press(page.getByRole('navigation', { name: 'Pages' }), 'link', new RegExp(`^${title}`));
-  await heading(page, title);
-}
-
-/** @type {(page: Page, reason: string) => Promise<void>} */
-async function giveReason(page, reason) {
-  await type(page, 'Reason', reason);
-  await page.keyboard.press('Enter');
-}
-
-/** @type {(page: Page, name: string) => Promise<void>} */
-async function closeDialog(page, name) {
-  await press(page.getByRole('dialog'), 'button', name);
-  await page.locator('dialog').waitFor({ state: 'detached' });
-}
-
-/**
- * Reads the secret in the open dialog, closes that, and checks that the page has forgotten it.
- * @param {Page} page
- */
-async function takeSecret(page) {
-  const secret = await page.locator('.secret code').innerText();
-  await closeDialog(page, 'Done');
-  const remembered = await page.evaluate(() => document.body.textContent + JSON.stringify([sessionStorage, localStorage]));
-  assert.ok(!remembered.includes(secret));
-  return secret;
-}
 
 /** @param {Page} page */
 async function signsInByLink(page) {
@@ -176,10 +78,10 @@ async function findsCustomers(page) {
   await page.keyboard.press('/');
   await page.keyboard.type('ONERROR');
   await page.getByText('filler-10').waitFor({ state: 'detached' });
-  await press(page, 'link', MARKUP);
+  await press(page.getByRole('region', { name: 'Customers' }), 'link', MARKUP);
   await heading(page, MARKUP);
   await press(page.getByRole('region', { name: 'Licenses' }), 'link', 'zeta');
-  await heading(page, 'zeta');
+  await shows(page, 'License zeta');
   await page.getByRole('img', { name: 'Daily usage of requests' }).locator('canvas').waitFor();
 }
 
@@ -192,8 +94,10 @@ async function showsEveryPage(page) {
   await page.keyboard.press('Enter');
   await page.getByRole('dialog').getByRole('cell', { name: 'requests' }).first().waitFor();
   await page.getByRole('dialog').getByRole('cell', { name: / v1, active/ }).first().waitFor();
-  await closeDialog(page, 'Close');
+  await closeDialog(page, 'Done');
 
+  await open(page, 'Billing');
+  await shows(page, 'acme-main');
   await open(page, 'Plans');
   await shows(page, '50,000');
   await open(page, 'Routes');
@@ -272,7 +176,7 @@ async function aViewerOnlyReads(browser) {
   await page.getByRole('alert').waitFor();
   await page.keyboard.press('Control+A');
   await page.keyboard.type(`${token.credential}\n`);
-  const changing = page.getByRole('button', { name: /^(Create|Rotate|Revoke|Change|New customer|Approve|Reject|Withdraw)/ });
+  const changing = page.getByRole('button', { name: /^(Add|Assign|Schedule|Create|Rotate|Revoke|Change|New customer|Approve|Reject|Withdraw)/ });
   await shows(page, 'Made later');
   assert.equal(await changing.count(), 0);
   for (const title of ['Keys', 'Customers', 'Approvals']) {
@@ -288,19 +192,9 @@ async function aViewerOnlyReads(browser) {
   await shows(page, 'Your session has ended');
 }
 
-const browser = await launch();
-try {
+await run(async (browser) => {
   const page = await newPage(browser);
   for (const step of [signsInByLink, managesAKey, findsCustomers, showsEveryPage]) await step(page);
   await needsASecondPerson(browser, page);
   await aViewerOnlyReads(browser);
-} catch (error) {
-  for (const page of browser.contexts().flatMap((context) => context.pages())) {
-    console.error(`--- ${page.url()}\n${await page.locator('body').innerText()}`);
-  }
-  console.error(faults);
-  throw error;
-} finally {
-  await browser.close();
-}
-assert.deepEqual(faults, []);
+});

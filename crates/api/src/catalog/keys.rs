@@ -53,19 +53,27 @@ pub struct Key {
 #[serde(rename_all = "snake_case")]
 pub enum DeclaredCaller {
     /// A client of an identity provider.
-    OauthClient {
-        /// The id of the provider.
-        provider: String,
-        /// The client's id at the provider.
-        id: String,
-    },
+    OauthClient(OauthClientId),
     /// The holder of a private key that signs requests.
-    SigningKey {
-        /// The `keyid` of its signatures.
-        id: String,
-    },
+    SigningKey(SigningKeyId),
     /// Whoever presents no credential.
     Anonymous,
+}
+
+/// Names a client of an identity provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OauthClientId {
+    /// The id of the provider.
+    pub provider: String,
+    /// The client's id at the provider.
+    pub id: String,
+}
+
+/// Names a signing key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SigningKeyId {
+    /// The `keyid` of its signatures.
+    pub id: String,
 }
 
 /// The restrictions of a key. Those that it does not have are left out.

@@ -39,6 +39,8 @@ pub struct Customer {
 pub struct CustomerSearch {
     /// List only the customers whose id or name contains this text, in any letter case.
     pub q: Option<String>,
+    /// List only the customers with these ids, with commas between them.
+    pub ids: Option<String>,
 }
 
 /// The time zone and billing day that a customer or license states.
@@ -173,6 +175,7 @@ pub struct ScheduledChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FormerPlan {
     /// The plan's id, and the version that the license was pinned to.
+    #[schema(value_type = Vec<serde_json::Value>, min_items = 2, max_items = 2)]
     pub plan: (String, Option<u32>),
     /// When the license left it, in ms since 1970.
     pub left_at: u64,

@@ -13,8 +13,11 @@
 //! A record can have a memo of type `M`, which caches a value computed from other records. A memo
 //! is not part of the state: it is never digested or stored, and it is empty after a restart.
 
+mod groups;
 mod order;
 mod slab;
+
+pub(crate) use groups::{GroupOrder, Grouped};
 
 use crate::base::digest::StableHasher;
 use hashbrown::HashTable; // HASH ORDER: only looked up by key

@@ -44,7 +44,7 @@ impl Catalog {
             Lookup::Imported(_) => self.imported_key(secret).filter(has_secret)?.clone(),
             Lookup::Identity(digest) => self.key_of_identity(*digest)?.clone(),
             Lookup::License(id) => key_of_license(id),
-            Lookup::Verifier(_) => return None,
+            Lookup::Verifier(_) | Lookup::KeyId(_) => return None,
         };
         let secret_ends = key.ends_at(secret);
         Some(ProvenKey { key, secret_ends })

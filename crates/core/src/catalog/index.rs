@@ -4,8 +4,9 @@
 //! replica gives the same answers as any other.
 
 use super::standing::{EffectivePlan, LicenseRecord};
+use crate::base::table::{GroupOrder, Grouped};
 use crate::model::account::{Name, Per};
-use crate::model::catalog::{License, LicenseStatus, Plan};
+use crate::model::catalog::{Key, License, LicenseStatus, Plan};
 use crate::model::window::Window;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,16 @@ pub(super) struct Index {
     pub(super) pinned: BTreeMap<(Name, u32), u32>,
     /// Each customer with each of its licenses but the first. A license never moves to another customer.
     further_licenses: BTreeSet<(Name, Name)>,
+    /// The keys by license. A key is never deleted, and never moves to another license.
+    pub(super) keys: GroupOrder,
+}
+
+impl Grouped for Key {
+    type Group = Name;
+
+    fn group(&self) -> &Name {
+        &self.license
+    }
 }
 
 #[derive(Clone, Debug, Default)]

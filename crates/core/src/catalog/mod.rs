@@ -351,12 +351,27 @@ impl Catalog {
     }
 
     /// The licenses of a customer, by id.
-    pub(crate) fn licenses_of<'a>(
+    pub fn licenses_of<'a>(
         &'a self,
         customer: &Name,
     ) -> impl Iterator<Item = &'a License> + use<'a> {
         let ids = self.index.licenses_of(customer.clone());
         ids.filter_map(|id| self.licenses.get(id))
+    }
+
+    /// The keys of a license after one, by public id.
+    pub fn keys_of<'a>(
+        &'a self,
+        license: &'a Name,
+        after: Option<&Name>,
+    ) -> impl Iterator<Item = &'a Key> + use<'a> {
+        self.keys.in_group(&self.index.keys, license, after)
+    }
+
+    /// The customer whom a key belongs to.
+    #[must_use]
+    pub fn customer_of_key(&self, id: &str) -> Option<&Name> {
+        Some(&self.licenses.get(&self.keys.get(id)?.license)?.customer)
     }
 
     /// A license.
@@ -488,7 +503,8 @@ impl Catalog {
         self.limits_may_change();
         self.keys.share_key(&mut key.id);
         self.licenses.share_key(&mut key.license);
-        self.keys.put(key.id.clone(), key);
+        self.keys
+            .put_grouped(&mut self.index.keys, &key.id.clone(), key);
     }
 
     fn limits_may_change(&mut self) {

@@ -36,6 +36,8 @@ pub enum Lookup {
     Verifier(IdentityDigest),
     /// A license whose caller the application has authenticated.
     License(Name),
+    /// A key that an administrator asks about, by its public id. Nothing is charged to such a caller.
+    KeyId(Name),
 }
 
 const IMPORTED: &str = "imported";
@@ -43,6 +45,8 @@ const IDENTITY: &str = "identity";
 const VERIFIER: &str = "verifier";
 /// Stands in place of the hash in the lookup of a license. Nobody knows a secret with this hash.
 const NO_SECRET: [u8; 32] = [0; 32];
+/// The same for the lookup of a key by its id.
+const ANY_SECRET: [u8; 32] = [0xff; 32];
 
 impl Lookup {
     /// The lookup of an imported key as a client presents it.
@@ -64,6 +68,7 @@ impl Lookup {
             Self::Identity(digest) => (name(IDENTITY), digest.0),
             Self::Verifier(digest) => (name(VERIFIER), digest.0),
             Self::License(id) => (id.clone(), NO_SECRET),
+            Self::KeyId(id) => (id.clone(), ANY_SECRET),
         }
     }
 
@@ -72,6 +77,7 @@ impl Lookup {
     pub fn from_fields(key: &Name, hash: [u8; 32]) -> Self {
         match key.as_str() {
             _ if hash == NO_SECRET => Self::License(key.clone()),
+            _ if hash == ANY_SECRET => Self::KeyId(key.clone()),
             IMPORTED => Self::Imported(hash),
             IDENTITY => Self::Identity(IdentityDigest(hash)),
             VERIFIER => Self::Verifier(IdentityDigest(hash)),
@@ -236,6 +242,7 @@ mod tests {
             Lookup::Verifier(IdentityDigest::signing_key("acme")),
             Lookup::License(name("acme-pro")),
             Lookup::License(name("imported")),
+            Lookup::KeyId(name("7k3Jx0aZ91Qp")),
         ] {
             let (key, hash) = lookup.to_fields();
             assert_eq!(Lookup::from_fields(&key, hash), lookup);

@@ -1,11 +1,13 @@
 //! The changes that decide who may administer the cluster: tokens and approvals. They need cluster
-//! version 3. Recording a backup, revoking a certificate and adopting edges need version 4.
+//! version 3. Recording a backup, revoking a certificate, adopting edges, the role `support` and the
+//! portal need version 4.
 
 use crate::base::ids::NodeId;
 use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::LedgerTime;
 use crate::model::account::Name;
 use crate::protocol::admin::{AdminReply, Change};
+use crate::protocol::portal::PortalChange;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -21,11 +23,19 @@ pub enum AdminRole {
     Billing,
     /// May only read.
     Viewer,
+    /// May read, and manage customers, licenses, keys, seats and portal sessions. Only tokens have it.
+    Support,
 }
 
 impl AdminRole {
     /// Every role.
-    pub const ALL: [Self; 4] = [Self::Admin, Self::Operator, Self::Billing, Self::Viewer];
+    pub const ALL: [Self; 5] = [
+        Self::Admin,
+        Self::Operator,
+        Self::Billing,
+        Self::Viewer,
+        Self::Support,
+    ];
 
     /// The role's name in the API.
     #[must_use]
@@ -35,6 +45,7 @@ impl AdminRole {
             Self::Operator => "operator",
             Self::Billing => "billing",
             Self::Viewer => "viewer",
+            Self::Support => "support",
         }
     }
 
@@ -121,7 +132,7 @@ impl ResourceKind {
             AdminRole::Admin => true,
             AdminRole::Operator => matches!(self, Self::Keys | Self::Seats),
             AdminRole::Billing => matches!(self, Self::Credits | Self::WriteOffs | Self::Billing),
-            AdminRole::Viewer => false,
+            AdminRole::Viewer | AdminRole::Support => false,
         }
     }
 }
@@ -183,6 +194,8 @@ pub enum AccessChange {
     },
     /// Lets the edges of unrelated clusters follow this one.
     AdoptEdges,
+    /// Changes the portal session with this id, or a key within it.
+    Portal(Name, PortalChange),
 }
 
 /// Whom a certificate was issued to, and until when.

@@ -18,6 +18,7 @@ use crate::model::terms::CallerTerms;
 use crate::protocol::command::{ManyNetworks, Report, ReportReply};
 use crate::protocol::direct_report::{DirectAnswer, DirectReport};
 use crate::protocol::estimates::{EstimateAsks, Estimates};
+use crate::protocol::inquiry::CallerIds;
 use crate::protocol::relay::Relayed;
 use crate::protocol::report_date::ReportDate;
 use crate::protocol::seats::{SeatAnswers, SeatAsks};
@@ -310,6 +311,40 @@ pub enum ResolveOutcome {
     LicenseExpired,
     /// The license is cancelled. An edge below protocol 4 gets [`Self::LicenseSuspended`] instead.
     LicenseCancelled,
+    /// A genuine credential that is no longer accepted. It names the caller, so that the edge can
+    /// tell whose requests it refuses. It needs protocol 4.
+    Ended(CallerEnd, Box<Tagged<CallerIds>>),
+}
+
+/// Why a genuine credential is no longer accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CallerEnd {
+    /// The key was revoked or is suspended, or this secret has expired.
+    Revoked,
+    /// The key has expired.
+    KeyExpired,
+    /// The license does not allow use.
+    LicenseSuspended,
+    /// The license has expired.
+    LicenseExpired,
+    /// The license is cancelled.
+    LicenseCancelled,
+}
+
+impl ResolveOutcome {
+    /// Why the credential is no longer accepted, if it is genuine and was refused.
+    #[must_use]
+    pub fn end(&self) -> Option<CallerEnd> {
+        match self {
+            Self::Ended(end, _) => Some(*end),
+            Self::Revoked => Some(CallerEnd::Revoked),
+            Self::KeyExpired => Some(CallerEnd::KeyExpired),
+            Self::LicenseSuspended => Some(CallerEnd::LicenseSuspended),
+            Self::LicenseExpired => Some(CallerEnd::LicenseExpired),
+            Self::LicenseCancelled => Some(CallerEnd::LicenseCancelled),
+            Self::Principal(_) | Self::Licensed(..) | Self::Invalid | Self::Unconfirmed => None,
+        }
+    }
 }
 
 /// What an edge sends.

@@ -6,6 +6,7 @@
 
 use crate::base::ids::{SessionId, Units};
 use crate::model::account::{Environment, Name};
+use crate::protocol::inquiry::{Finding, Inquiry};
 use serde::{Deserialize, Serialize};
 
 /// The most bytes in one encoded [`Relayed`]. This is twice the largest body of the HTTP API.
@@ -38,6 +39,10 @@ pub enum RelayBody {
     Ticket(TicketReport),
     /// The answer to one of the calls above.
     Answer(RelayAnswer),
+    /// A question of the node itself.
+    Inquiry(Inquiry),
+    /// The answer to such a question.
+    Finding(Finding),
 }
 
 /// What an application wants done with a reservation.

@@ -30,7 +30,7 @@ pub(crate) fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
-fn mac(byte: u8) -> SecretMac {
+pub(crate) fn mac(byte: u8) -> SecretMac {
     SecretMac {
         hmac: [byte; 32],
         pepper: PepperId(1),

@@ -13,6 +13,7 @@ mod delivery;
 mod direct_reports;
 mod idempotency;
 mod memory;
+mod portal;
 mod resources;
 mod restore;
 mod schedules;

@@ -90,6 +90,10 @@ impl Identity {
         Some(self.0.lookup.as_ref().err()?.reason)
     }
 
+    pub(crate) fn key_id(id: Name) -> Self {
+        Self::of(Ok(Lookup::KeyId(id)))
+    }
+
     pub(crate) fn verifier_of(id: &str) -> Self {
         Self::of(Ok(Lookup::Verifier(IdentityDigest::signing_key(id))))
     }

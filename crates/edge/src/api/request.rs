@@ -146,6 +146,8 @@ pub struct Request<'a> {
     pub refuses_test_keys: bool,
     /// This counts only while `credential` is empty.
     pub(crate) identity: Option<&'a Identity>,
+    /// False if an adapter remembers the refusal itself, because it may try the request several times.
+    pub(crate) remembers_refusal: bool,
 }
 
 impl<'a> Request<'a> {
@@ -166,6 +168,7 @@ impl<'a> Request<'a> {
             feature: None,
             refuses_test_keys: false,
             identity: None,
+            remembers_refusal: true,
         }
     }
 
@@ -183,6 +186,16 @@ impl<'a> Request<'a> {
     #[inline]
     pub(crate) fn identity(&self) -> Option<&'a Identity> {
         self.identity.filter(|_| self.credential.is_empty())
+    }
+
+    /// Leaves it to the adapter to call `Call::remember_refusal`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unremembered(self) -> Self {
+        Self {
+            remembers_refusal: false,
+            ..self
+        }
     }
 
     /// True if the request has neither a credential nor an identity.

@@ -11,6 +11,7 @@ pub(crate) mod counts;
 mod extra;
 mod map;
 mod outage;
+pub(crate) mod recent_refusals;
 mod refusals;
 pub(crate) mod reservations;
 pub(crate) mod seats;
@@ -35,10 +36,11 @@ use seats::SeatCache;
 use source_limiter::SourceLimiter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use tollgate_core::base::ids::{Incarnation, Revision, Slot};
+use tollgate_core::base::ids::{Incarnation, NodeId, Revision, Slot};
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::identity::CredentialKinds;
 use tollgate_core::model::routes::Router;
+use tollgate_core::protocol::inquiry::{CallerIds, Inquiry};
 use tollgate_core::protocol::seats::SeatIntent;
 
 /// The most principals in the cache. Beyond that, the least recently used one is evicted.
@@ -48,14 +50,19 @@ pub(crate) const DENIALS_MAX: usize = 65_536;
 /// The retry time of an `unavailable` answer, in ms.
 pub(crate) const UNAVAILABLE_RETRY_MS: u64 = 1000;
 
+/// Begins to answer a node's inquiry with this number. It must not block.
+pub(crate) type InquiryHandler = Box<dyn Fn(NodeId, u64, Inquiry) + Send + Sync>;
+
 /// A cached refusal of a credential.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Denial {
     pub(crate) reason: Reason,
     /// The index of the catalog revision that the denial is from. A newer revision invalidates it.
     pub(crate) index: u64,
     /// True if the license is cancelled, which has no reason of its own.
     pub(crate) is_cancelled: bool,
+    /// Whom the credential belongs to, if it is genuine and a node has said so.
+    pub(crate) caller: Option<Arc<CallerIds>>,
 }
 
 impl Denial {
@@ -64,6 +71,7 @@ impl Denial {
             reason,
             index,
             is_cancelled: false,
+            caller: None,
         }
     }
 }
@@ -172,6 +180,11 @@ pub(crate) struct PrincipalCache {
     pub(crate) reservations: Reservations,
     /// This is set while an adapter gives tickets to its gateway.
     pub(crate) ticket_handler: ArcSwapOption<settling::TicketHandler>,
+    /// This is set if the edge has a cluster.
+    pub(crate) inquiry_handler: ArcSwapOption<InquiryHandler>,
+    /// True if the adapters refuse test keys. Only the answers to inquiries depend on it.
+    pub(crate) refuses_test_keys: AtomicBool,
+    pub(crate) recent_refusals: recent_refusals::RecentRefusals,
     pub(crate) counts: Counts,
     pub(crate) touched: touched::Touched,
     /// True from the first session until the edge stops.
@@ -203,6 +216,9 @@ impl PrincipalCache {
             sources: SourceLimiter::new(),
             reservations: Reservations::new(hash_keys),
             ticket_handler: ArcSwapOption::empty(),
+            inquiry_handler: ArcSwapOption::empty(),
+            refuses_test_keys: AtomicBool::new(false),
+            recent_refusals: recent_refusals::RecentRefusals::new(),
             hash_keys,
             principals: PrincipalMap::new(),
             denials: papaya::HashMap::default(),
@@ -425,7 +441,7 @@ mod tests {
             proof,
             ..cache.hash(&credential)
         };
-        cache.deny(guess, denial);
+        cache.deny(guess, denial.clone());
         assert!(cache.has(cache.hash(&credential)) && !cache.has(guess));
         cache.deny(cache.hash(&credential), denial);
         assert!(!cache.has(cache.hash(&credential)));

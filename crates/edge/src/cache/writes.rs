@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use tollgate_core::base::ids::{Revision, Slot};
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::identity::CredentialKinds;
+use tollgate_core::protocol::inquiry::CallerIds;
 use tollgate_core::protocol::version::CLUSTER_VERSION_4;
 
 impl PrincipalCache {
@@ -109,6 +110,14 @@ impl PrincipalCache {
     /// Why this credential was last refused, unless it has been accepted since.
     pub(crate) fn denial(&self, hash: Hash) -> Option<crate::api::Reason> {
         self.denials.pin().get(&hash).map(|denial| denial.reason)
+    }
+
+    /// Whom a credential belongs to, whether it is accepted or not.
+    pub(crate) fn owner(&self, hash: Hash) -> Option<CallerIds> {
+        match self.principals.pin(hash).get() {
+            Some(principal) => Some(principal.caller.ids()),
+            None => self.denials.pin().get(&hash)?.caller.as_deref().cloned(),
+        }
     }
 
     /// Says how the lookup of this credential counts against its source, or `None` if it is no guess.

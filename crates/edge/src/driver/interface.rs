@@ -66,6 +66,8 @@ pub(crate) enum DriverRequest {
     ManyNetworks(ManyNetworks),
     /// Pass a call on to another edge.
     Relay(Box<ClusterCall<Relayed>>),
+    /// Send a node the answer to its inquiry.
+    Finding(NodeId, Box<Relayed>),
     /// Have the ledger count a report.
     DirectReport(Box<ClusterCall<DirectReport>>),
     /// Shut down gracefully.
@@ -91,6 +93,7 @@ impl DriverRequest {
             | Self::Unused { .. }
             | Self::ManyNetworks(_)
             | Self::Relay(_)
+            | Self::Finding(..)
             | Self::DirectReport(_)
             | Self::Close { .. } => None,
         }

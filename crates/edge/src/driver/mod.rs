@@ -208,6 +208,7 @@ impl Driver {
                 }
             }
             DriverRequest::Relay(call) => self.relay.ask(now, *call, &self.links),
+            DriverRequest::Finding(node, finding) => relay::send(&mut self.links, node, *finding),
             DriverRequest::DirectReport(call) => self.direct_reports.add(now, *call),
             DriverRequest::Close { deadline, done } => {
                 self.cache.set_open(false);

@@ -20,6 +20,7 @@ use tollgate_core::base::ids::{NodeId, SessionId};
 use tollgate_core::base::recent::RecentMap;
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::Mono;
+use tollgate_core::protocol::inquiry::NODE;
 use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_core::protocol::relay::{RelayAnswer, RelayBody, Relayed};
 use tollgate_core::protocol::version::EDGE_PROTOCOL_4;
@@ -47,6 +48,11 @@ impl Question for Relayed {
         }
         EdgeMessage::Relay(Tagged(message))
     }
+}
+
+/// Sends an answer to the node that its question came from.
+pub(super) fn send(links: &mut Links, via: NodeId, answer: Relayed) {
+    links.send(via, EdgeMessage::Relay(Tagged(answer)));
 }
 
 /// A call of another edge whose reservation may still need units.
@@ -137,6 +143,15 @@ impl Relay {
         }
         let answer = match (message.body, self.answers.get(&id)) {
             (RelayBody::Answer(answer), _) => return self.asked.handle_answer(id.1, answer),
+            (RelayBody::Inquiry(inquiry), _) => {
+                // Only a node may ask, and not another edge.
+                if let (NODE, Some(handler)) = (id.0, self.cache.inquiry_handler.load_full()) {
+                    let deliver = Box::new(move || handler(via, id.1, inquiry));
+                    self.outputs.push_back(Output::Deliver(deliver));
+                }
+                return;
+            }
+            (RelayBody::Finding(_), _) => return,
             (_, Some(answer)) => answer.clone(),
             (RelayBody::Ticket(report), None) => match self.cache.ticket_handler.load_full() {
                 Some(handler) => {
@@ -174,10 +189,7 @@ impl Relay {
     fn answer(&mut self, id: CallId, via: NodeId, answer: RelayAnswer, links: &mut Links) {
         self.answers.get_or_insert_with(id, || answer.clone());
         let ((peer, call), body) = (id, RelayBody::Answer(answer));
-        links.send(
-            via,
-            EdgeMessage::Relay(Tagged(Relayed { peer, call, body })),
-        );
+        send(links, via, Relayed { peer, call, body });
     }
 
     /// Sends this edge's calls, and ends those of others that have their units. No call waits for

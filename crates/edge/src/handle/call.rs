@@ -89,21 +89,30 @@ impl Call<'_> {
         let (Self { edge, request }, attempt) = (self, Attempt::first(Operation::Check));
         edge.cache
             .decide(now, request, attempt, |answer, found, _| {
-                match edge.classify(answer, found) {
-                    (outcome, None) => with(outcome, found),
+                let outcome = match edge.classify(answer, found) {
+                    (outcome, None) => outcome,
                     (outcome, Some(miss)) => match edge.ask_without_waiting(request, miss, outcome)
                     {
-                        Ok(decision) => otherwise(decision),
-                        Err(outcome) => with(outcome, found),
+                        Ok(decision) => {
+                            self.concluded(&decision);
+                            return otherwise(decision);
+                        }
+                        Err(outcome) => outcome,
                     },
+                };
+                if !outcome.is_allowed() {
+                    self.refused_at_once(outcome, found);
                 }
+                with(outcome, found)
             })
     }
 
     /// Decides, and waits for a caller or units that the edge does not have yet. See
     /// [`Edge::check_or_wait`].
     pub async fn check_or_wait(self) -> Decision {
-        self.edge.wait(self.request, Operation::Check).await.0
+        let (decision, _) = self.edge.wait(self.request, Operation::Check).await;
+        self.concluded(&decision);
+        decision
     }
 
     /// Estimates what [`Call::check_or_wait`] would answer, without charging anything.
@@ -168,6 +177,7 @@ impl Call<'_> {
             (smaller.cost, smaller.costs) = (None, &costs);
             (decision, acquired) = edge.wait(&smaller, operation).await;
         }
+        self.concluded(&decision);
         match acquired {
             Acquired::Reservation(id) => (decision, Some(id)),
             _ => (decision, None),

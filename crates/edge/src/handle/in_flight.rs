@@ -52,6 +52,7 @@ impl Call<'_> {
     pub async fn begin(self) -> (Decision, Option<InFlight>) {
         let edge = self.edge;
         let (decision, acquired) = edge.wait(self.request, Operation::Begin).await;
+        self.concluded(&decision);
         let (permits, unsettled) = match (acquired, decision.offline_reservation) {
             (Acquired::Permits(permits), _) => (permits, None),
             (Acquired::Reservation(reservation), _) | (_, Some(reservation)) => {

@@ -14,9 +14,11 @@ mod estimates;
 mod explanation;
 mod fake;
 mod in_flight;
+mod inquiries;
 mod interim;
 mod llm;
 mod miss;
+mod observe;
 mod remote_grants;
 mod report;
 mod seats;
@@ -91,6 +93,7 @@ impl Edge {
     /// Fails in the same cases as [`Edge::connect`].
     pub async fn connect_with(settings: EdgeSettings) -> Result<Self, EdgeError> {
         let (cache, driver, tls) = shell::start(&settings).await?;
+        inquiries::answer_from_now_on(&cache, &driver, settings.cold_deadline);
         Ok(Self {
             tls: Some(tls),
             journal: settings.journal.as_deref().map(Arc::from),

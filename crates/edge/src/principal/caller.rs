@@ -10,6 +10,7 @@ use tollgate_core::model::calendar::Calendar;
 use tollgate_core::model::principal::{Principal as PrincipalInfo, PrincipalLimit};
 use tollgate_core::model::subject::Named;
 use tollgate_core::protocol::command::{SpentLine, UsageLine};
+use tollgate_core::protocol::inquiry::CallerIds;
 use tollgate_core::protocol::report_date::UsageItem;
 
 /// Accounts, each with the units that a check needs from it.
@@ -50,6 +51,15 @@ pub(crate) struct LimitAccount {
 }
 
 impl Caller {
+    pub(crate) fn ids(&self) -> CallerIds {
+        CallerIds {
+            customer: self.customer.clone(),
+            license: self.license.clone(),
+            key: self.key.clone(),
+            environment: self.environment,
+        }
+    }
+
     pub(super) fn new(
         info: &PrincipalInfo,
         plan: Arc<CompiledPlan>,

@@ -140,6 +140,7 @@ impl HashKeys {
             Some(Lookup::Identity(digest)) => (1, &digest.0),
             Some(Lookup::Verifier(digest)) => (2, &digest.0),
             Some(Lookup::License(id)) => (3, id.as_str().as_bytes()),
+            Some(Lookup::KeyId(id)) => (4, id.as_str().as_bytes()),
             // Nothing is ever cached under this hash.
             Some(Lookup::Key(..) | Lookup::Imported(_)) | None => (0, &[]),
         };
@@ -195,11 +196,11 @@ pub(crate) struct PresentedCredential {
 }
 
 impl PresentedCredential {
-    /// True for the anonymous caller and for a caller whose token or signature was verified. Neither
-    /// is guessing, even if the catalog does not know it.
+    /// True for the anonymous caller, a caller whose token or signature was verified, and a key that a
+    /// node asks about. None of them is guessing, even if the catalog does not know it.
     pub(crate) fn is_authenticated(&self) -> bool {
         let lookup = Lookup::from_fields(&self.key, self.secret_sha256);
-        matches!(lookup, Lookup::Identity(_))
+        matches!(lookup, Lookup::Identity(_) | Lookup::KeyId(_))
     }
 }
 

@@ -67,7 +67,11 @@ pub(crate) struct Reserved {
     pub(crate) permits: Permits,
     /// What the rates were charged in advance, and a time before any of those units was taken.
     paid: (Charge, Mono),
+    pub(crate) watcher: Option<UsageWatcher>,
 }
+
+/// Is told each part of a reservation's usage, by meter, when it is counted.
+type UsageWatcher = Box<dyn FnMut(Vec<(Name, Units)>) + Send>;
 
 /// An admitted request with what it costs unless its response says otherwise.
 #[derive(Clone)]
@@ -139,6 +143,13 @@ impl Reserved {
             permits: Permits::taken_by(&priced.principal, taken),
             priced,
             paid,
+            watcher: None,
+        }
+    }
+
+    fn tell_watcher(&mut self, counted: &Charge) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher(self.priced.named(counted));
         }
     }
 
@@ -214,6 +225,7 @@ impl Reserved {
     /// Counts a part of the usage on each rate and quota, and keeps the rest reserved. Returns the units
     /// that no lease covered. The part still has to be metered.
     pub(crate) fn count_part(&mut self, part: &Charge) -> Unleased {
+        self.tell_watcher(part);
         self.owe_rates(part);
         self.paid.0 = less(self.paid.0, part);
         let unleased = self.cover(part);
@@ -237,12 +249,16 @@ impl Reserved {
             true => std::mem::take(&mut self.paid.0),
             false => Charge::default(),
         };
-        Self::new(priced, &Charge::default(), (paid, self.paid.1))
+        Self {
+            watcher: self.watcher.take(),
+            ..Self::new(priced, &Charge::default(), (paid, self.paid.1))
+        }
     }
 
     /// Counts `used` on each rate and quota and puts the rest back. Returns the units that no lease covered,
     /// and the permits, which still have to be released. The usage still has to be metered.
     pub(crate) fn finish(mut self, used: &Charge) -> (Priced, Unleased, Permits) {
+        self.tell_watcher(used);
         self.settle_rates(used);
         let unleased = self.cover(used);
         self.settle_claims(|_| Units::MAX, &unleased);

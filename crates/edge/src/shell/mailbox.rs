@@ -31,6 +31,17 @@ impl Mailbox {
         (Self { requests, status }, inbox)
     }
 
+    /// Returns a function that gives this mailbox for as long as any other handle has it.
+    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + use<> {
+        let (requests, status) = (self.requests.downgrade(), self.status.clone());
+        move || {
+            Some(Self {
+                requests: requests.upgrade()?,
+                status: status.clone(),
+            })
+        }
+    }
+
     /// Queues a request, or returns it if the queue is full or the driver has stopped.
     pub(crate) fn try_send(&self, request: DriverRequest) -> Result<(), Box<DriverRequest>> {
         (self.requests.try_send(request)).map_err(|error| Box::new(error.into_inner()))

@@ -8,7 +8,7 @@ use super::body::{self, Costs, JsonBody, OnlyNull};
 use super::client_request::{ClientHeaders, ClientUrl};
 use super::{AppState, CHECKS_MAX};
 use crate::auth::signature::{Purpose, ReceivedRequest, RequestTransport};
-use crate::guard::{HeaderRules, parse_address};
+use crate::guard::{HeaderRules, TRACEPARENT, parse_address};
 use crate::problem::{self, Problem};
 use axum::body::{Body, HttpBody};
 use axum::extract::State;
@@ -53,6 +53,8 @@ pub(super) struct ParsedCheck<'r> {
     costs: Vec<(&'r str, Units)>,
     attributes: Vec<(&'r str, &'r str)>,
     scopes: Vec<&'r str>,
+    /// The headers that name the request's trace: those in the body, or else the check's own.
+    pub(super) traced: &'r HeaderMap,
 }
 
 impl ParsedCheck<'_> {
@@ -252,6 +254,7 @@ macro_rules! request_body {
                     request,
                     credential,
                     identity,
+                    traced: passed.filter(|it| it.contains_key(TRACEPARENT)).unwrap_or(headers),
                     costs,
                     attributes: attributes.map(|(name, value)| (&**name, &**value)).collect(),
                     scopes: self.scopes.iter().flatten().map(String::as_str).collect(),
@@ -332,7 +335,7 @@ pub(crate) async fn check<E: Checks>(
         _ => (CheckQuestion::Check, Purpose::Admit),
     };
     let asked = body.request(&state, &headers, purpose).await?;
-    let decision = decide(&state, &asked.routed(&state.edge)?, question).await?;
+    let decision = decide(&state, &asked.routed(&state.edge)?, asked.traced, question).await?;
     Ok(json(&CheckResponse::new(
         &decision,
         &state.rules,
@@ -351,17 +354,18 @@ pub(super) enum CheckQuestion {
 pub(super) async fn decide<E: Checks>(
     state: &AppState<E>,
     request: &Request<'_>,
+    headers: &HeaderMap,
     question: CheckQuestion,
 ) -> Result<Decision, Problem> {
     let checks = &state.edge;
     let decided = async {
         Ok(match (checks.edge(), question) {
             (Some(edge), CheckQuestion::Check) => {
-                let screened = state.abuse.screen(edge, *request);
-                screened.finish(edge.on(&screened.request()).check_or_wait().await)
+                let screened = state.abuse.screen(edge, *request, headers);
+                screened.finish(edge.on(&screened.request()).check_or_wait().await, None)
             }
             (Some(edge), CheckQuestion::Peek) => {
-                let screened = state.abuse.screen(edge, *request);
+                let screened = state.abuse.screen(edge, *request, headers);
                 screened.finish_peek(edge.on(&screened.request()).peek().await)
             }
             (None, CheckQuestion::Check) => checks.check_or_wait(&basic(request)?).await,

@@ -112,6 +112,9 @@ pub(crate) async fn page<E: Checks>(State(state): State<Arc<AppState<E>>>) -> Me
         );
     }
     abuse_counters(&mut page, &state);
+    if let Some(log) = &state.abuse.log {
+        log.add_metrics(&mut page);
+    }
     edge_counters(&mut page, &status);
     edge_gauges(&mut page, &status);
     state.authenticator.tokens.write_metrics(&mut page);

@@ -105,7 +105,8 @@ impl<E: Checks> AppState<E> {
                     .authenticate(&self.authenticator, edge, transport)
                     .await;
             }
-            let decision = check::decide(self, &described.request(), CheckQuestion::Check).await?;
+            let decision =
+                check::decide(self, &described.request(), headers, CheckQuestion::Check).await?;
             Ok(self.rules.reply(&decision, &described))
         };
         replied.await.unwrap_or_else(AdapterReply::Refuse)

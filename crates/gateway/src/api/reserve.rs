@@ -136,10 +136,10 @@ pub(crate) async fn reserve<E: Checks>(
     let edge = state.edge.edge();
     let (decision, id) = match edge {
         Some(edge) => {
-            let screened = state.abuse.screen(edge, request);
+            let screened = state.abuse.screen(edge, request, asked.traced);
             let request = screened.request();
             let (decision, id) = timed(&state, edge.on(&request).reserve(options)).await?;
-            (screened.finish(decision), id)
+            (screened.finish(decision, id), id)
         }
         None if options.partial || options.refund_on_expiry => {
             return Err(problem::unsupported("`partial` or `on_expiry`"));

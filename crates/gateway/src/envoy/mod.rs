@@ -135,10 +135,10 @@ impl ExtAuthz {
         described
             .authenticate(&self.state.authenticator, edge, transport)
             .await;
-        let screened = self.state.abuse.screen(edge, described.request());
+        let screened = self.state.abuse.screen(edge, described.request(), headers);
         let request = screened.request();
         let (decision, held) = timed(&self.state, edge.on(&request).begin()).await?;
-        let decision = screened.finish(decision);
+        let decision = screened.finish(decision, held.as_ref().and_then(InFlight::reservation));
         Ok((rules.reply(&decision, &described), held))
     }
 }

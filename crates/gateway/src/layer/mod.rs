@@ -21,7 +21,10 @@ use crate::auth::oauth::OAuthConfig;
 use crate::auth::signature::RequestTransport;
 use crate::config::{HANG_UP_WAIT, check_duration};
 use crate::guard::llm::TokenMetrics;
-use crate::guard::{AbuseGuard, AdapterReply, HeaderRules, PenaltyBoxConfig, SettingError, cors};
+use crate::guard::{
+    AbuseGuard, AdapterReply, DecisionLog, DecisionLogConfig, HeaderRules, PenaltyBoxConfig,
+    SettingError, cors,
+};
 use crate::problem::Problem;
 use axum::extract::{ConnectInfo, OriginalUri};
 use body::BodyEnding;
@@ -166,6 +169,16 @@ impl TollgateLayer {
         Ok(self)
     }
 
+    /// Writes a line of JSON for each refused request, and for a share of the allowed ones. A line is
+    /// written up to a second after its request.
+    ///
+    /// # Errors
+    /// Returns [`SettingError`] if the share is not between 0 and 1, or the file cannot be opened.
+    pub fn with_decision_log(mut self, config: &DecisionLogConfig) -> Result<Self, SettingError> {
+        self.abuse.log = Some(DecisionLog::open(config)?);
+        Ok(self)
+    }
+
     pub(crate) fn with_abuse_guard(self, abuse: AbuseGuard) -> Self {
         Self { abuse, ..self }
     }
@@ -221,12 +234,13 @@ impl TollgateLayer {
         let digest = request
             .authenticate(&self.authenticator, &self.edge, transport)
             .await;
-        let screened = self.abuse.screen(&self.edge, request.request());
+        let screened = self.abuse.screen(&self.edge, request.request(), headers);
         let mismatch = digest.map(|digest| signed_body::verify(body, digest));
         let ((decision, in_flight), call) = match routing {
             None => (self.edge.on(&screened.request()).begin().await, None),
             Some(routing) => Box::pin(self.hold_tokens(routing, screened.request(), head, body))
                 .await
+                .inspect_err(|problem| screened.note_problem(problem))
                 .map_err(|problem| {
                     mismatch
                         .as_ref()
@@ -234,7 +248,8 @@ impl TollgateLayer {
                         .unwrap_or(problem)
                 })?,
         };
-        let decision = screened.finish(decision);
+        let decision =
+            screened.finish(decision, in_flight.as_ref().and_then(|it| it.reservation()));
         if decision.lacks_token_costs() {
             return Err(llm::routed_late());
         }

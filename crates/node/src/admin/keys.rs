@@ -20,7 +20,7 @@ use tollgate_core::base::tagged::{Tagged, is_default};
 use tollgate_core::catalog::Catalog;
 use tollgate_core::catalog::file::{Expiry, KeyEntry};
 use tollgate_core::model::account::{Environment, Name};
-use tollgate_core::model::catalog::OVERLAP_MS_MAX;
+use tollgate_core::model::catalog::{OVERLAP_MS_MAX, SecretMac};
 use tollgate_core::model::credential;
 use tollgate_core::model::identity::SignatureAlgorithm;
 use tollgate_core::model::key_details::SHARED_SECRET_PREFIX;
@@ -161,6 +161,37 @@ pub(super) async fn create_key(
 /// How long the previous secrets stay valid if the request does not say: one day.
 const OVERLAP_MS: u64 = 24 * 3_600_000;
 
+pub(super) fn overlap_of(request: &RotateKey) -> Result<u64, Problem> {
+    let overlap_ms = request.overlap_ms.unwrap_or(OVERLAP_MS);
+    if overlap_ms > OVERLAP_MS_MAX {
+        let expected = format!("at most {OVERLAP_MS_MAX}, which is a year");
+        return Err(problem::field(
+            "overlap_ms",
+            &overlap_ms.to_string(),
+            &expected,
+        ));
+    }
+    Ok(overlap_ms)
+}
+
+/// Generates a secret for the key with this id. Returns the whole key, and what is stored of it.
+pub(super) fn new_secret(
+    state: &AdminState,
+    environment: Environment,
+    key: &Name,
+) -> Result<(credential::Composed, SecretMac), Problem> {
+    let random = random::<{ credential::RANDOM_BYTES }>()?;
+    let composed = credential::recompose(environment, key, &random).ok_or_else(|| {
+        let expected =
+            "a key that this cluster generated; to replace any other key, create a new one";
+        problem::field("key", key.as_str(), expected)
+    })?;
+    let presented = credential::parse(&composed.text)
+        .map_err(|error| problem::internal(format!("a generated key is invalid: {error}")))?;
+    let drawn = pepper(state)?.mac(&presented.secret_sha256());
+    Ok((composed, drawn))
+}
+
 /// Rotate a key
 ///
 /// Gives a key a new secret, which is shown only in this response. The previous secrets expire after
@@ -177,29 +208,13 @@ pub(super) async fn rotate_key(
     body: Body,
 ) -> Result<Changed<RotatedKey>, Problem> {
     let request: RotateKey = read(body).await?;
-    let overlap_ms = request.overlap_ms.unwrap_or(OVERLAP_MS);
-    if overlap_ms > OVERLAP_MS_MAX {
-        let expected = format!("at most {OVERLAP_MS_MAX}, which is a year");
-        return Err(problem::field(
-            "overlap_ms",
-            &overlap_ms.to_string(),
-            &expected,
-        ));
-    }
+    let overlap_ms = overlap_of(&request)?;
     let about = About::new(&caller, &headers, request.reason)?;
     let key = key_id(&id)?;
     let environment = |catalog: &Catalog| catalog.key(key.as_str()).map(|known| known.environment);
     let what = format!("key {key}");
     let environment = find(&state.ledger, &*state.consensus, what, environment).await?;
-    let random = random::<{ credential::RANDOM_BYTES }>()?;
-    let composed = credential::recompose(environment, &key, &random).ok_or_else(|| {
-        let expected =
-            "a key that this cluster generated; to replace any other key, create a new one";
-        problem::field("key", key.as_str(), expected)
-    })?;
-    let presented = credential::parse(&composed.text)
-        .map_err(|error| problem::internal(format!("a generated key is invalid: {error}")))?;
-    let drawn = pepper(&state)?.mac(&presented.secret_sha256());
+    let (composed, drawn) = new_secret(&state, environment, &key)?;
     let change = Change::RotateKey {
         key: key.clone(),
         mac: drawn.clone(),

@@ -10,8 +10,10 @@ use super::AdminState;
 use super::changes::{external_id, name};
 use super::problem::{self, Problem};
 use serde::Deserialize;
+use tollgate_core::catalog::Catalog;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::model::account::Name;
+use tollgate_core::model::catalog::License;
 
 /// Rows read while the replica's lock is held: well below a millisecond.
 pub(super) const SLICE_ROWS: usize = 256;
@@ -101,6 +103,16 @@ pub(super) async fn page<K, T>(
         }
         tokio::task::yield_now().await;
     }
+}
+
+/// The licenses of a customer that has only a few, so that a listing need not look at those of others.
+pub(super) fn few_licenses_of<'a>(
+    catalog: &'a Catalog,
+    customer: Option<&Name>,
+) -> Option<Vec<&'a License>> {
+    const FEW: usize = 32;
+    let licenses: Vec<_> = catalog.licenses_of(customer?).take(FEW + 1).collect();
+    (licenses.len() <= FEW).then_some(licenses)
 }
 
 /// Gives the cursor of a page the form that a response has.

@@ -28,6 +28,7 @@ mod lost;
 mod metrics;
 mod nodes;
 mod openapi;
+pub(crate) mod portal;
 mod problem;
 mod recovery;
 mod resources;
@@ -36,6 +37,7 @@ mod routes;
 mod seats;
 mod statements;
 mod status;
+mod support;
 mod traffic;
 mod usage;
 mod usage_totals;
@@ -136,6 +138,9 @@ pub struct AdminState {
     pub(crate) plain_http_on_loopback: bool,
     pub(crate) recording: Arc<access::Recording>,
     pub(crate) latency: Latency,
+    pub(crate) portal: portal::Portal,
+    /// Held for each slice of a request that reads the whole catalog.
+    pub(crate) scanning: tokio::sync::Mutex<()>,
     pub(crate) backups: Arc<backups::Backups>,
     pub(crate) backup_schedule: Option<Arc<BackupSchedule>>,
     pub(crate) node: NodeId,

@@ -13,8 +13,13 @@ use tollgate_core::model::account::NAME_BYTES_MAX;
 use utoipa::OpenApi;
 use utoipa_axum::routes;
 
-/// The path of the one operation that is a `POST` although it changes nothing.
-const FIND_KEY: &str = "/admin/v1/keys/find";
+/// The paths whose `POST` takes none of the headers of a change, and never needs approval.
+const PLAIN_POSTS: [&str; 4] = [
+    "/admin/v1/keys/find",
+    "/admin/v1/search",
+    "/admin/v1/explain",
+    "/admin/v1/portal-sessions",
+];
 
 /// The start of the paths of backups, which change nothing in the ledger either.
 const BACKUPS: &str = "/admin/v1/backups";
@@ -148,7 +153,7 @@ fn change_headers() -> Value {
 /// Adds to an operation what it shares with the others.
 fn complete(operation: &mut Value, method: &str, path: &str) {
     operation["operationId"] = operation_id(method, path).into();
-    let is_change = method != "get" && path != FIND_KEY && !path.starts_with(BACKUPS);
+    let is_change = method != "get" && !PLAIN_POSTS.contains(&path) && !path.starts_with(BACKUPS);
     let responses = &mut operation["responses"];
     if is_change && responses.get("202").is_none() {
         responses["202"] = json!({

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tollgate_core::base::ids::{NodeId, Revision, Units};
 use tollgate_core::model;
 use tollgate_core::model::account::AccountId;
+use tollgate_core::protocol::access::AdminRole;
 use tollgate_core::quota::issuer::Holdings;
-use tollgate_wire::identity::{PeerIdentity, Role};
 
 pub(super) use tollgate_http::Problem;
 
@@ -210,17 +210,20 @@ pub(super) fn too_large(limit: usize) -> Problem {
 }
 
 /// The caller's role does not allow this request.
-pub(super) fn forbidden(peer: &PeerIdentity, needed: &[Role]) -> Problem {
+pub(super) fn forbidden(
+    peer: &dyn std::fmt::Display,
+    found: &str,
+    needed: &[AdminRole],
+) -> Problem {
     let names: Vec<&str> = needed.iter().map(|role| role.as_str()).collect();
     let detail = format!(
-        "this needs a certificate of role {}; found {peer}, of role {}",
-        names.join(" or "),
-        peer.role()
+        "this needs the role {}; found {peer}, of role {found}",
+        names.join(" or ")
     );
     let title = "The role does not allow this";
     Problem::new(StatusCode::FORBIDDEN, "/problems/forbidden", title, detail)
         .with("needed", names)
-        .with("found", peer.role().as_str())
+        .with("found", found)
 }
 
 /// The path exists, but not for this method.

@@ -6,7 +6,7 @@ use super::{
 };
 use axum::middleware;
 use std::sync::Arc;
-use tollgate_wire::identity::Role;
+use tollgate_core::protocol::access::AdminRole;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -32,11 +32,13 @@ pub(super) fn all() -> Routes {
         .merge(super::access::routes())
         .merge(super::delivery::routes())
         .merge(super::backups::routes())
+        .merge(only(roles::READING, super::support::routes()))
+        .merge(only(roles::CUSTOMERS, super::portal::admin_routes()))
         .layer(middleware::map_response(problem::of_rejection))
 }
 
 /// Admits only these roles to some routes.
-pub(super) fn only(roles: &'static [Role], routes: Routes) -> Routes {
+pub(super) fn only(roles: &'static [AdminRole], routes: Routes) -> Routes {
     routes.route_layer(middleware::from_fn_with_state(roles, roles::only))
 }
 

@@ -3,7 +3,7 @@
 //! Reads wait until the replica is current, because an invoice must not be made from old figures.
 
 use super::changes::{About, catch_up, external_id, judged, name, read, submit};
-use super::listings::page_limit;
+use super::listings::{few_licenses_of, page_limit};
 use super::problem::{self, Problem};
 use super::roles::{self, Caller};
 use super::routes::Routes;
@@ -15,6 +15,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Json, middleware};
 use serde::Deserialize;
 use std::sync::Arc;
+use tollgate_api::common::Paging;
 use tollgate_api::statements::{
     BillingSettings, CloseStatement, NewAdjustment, Statement, StatementPage, StatementStatus,
     UpdateBillingSettings, UsagePart,
@@ -285,7 +286,10 @@ async fn list_statements(
         Some(only) => last.is_none_or(|last| last < only).then(|| only.clone()),
         None => {
             let ledger = state.ledger.read();
-            let next = ledger.catalog().licenses_after(last).next();
+            let next = match few_licenses_of(ledger.catalog(), customer.as_ref()) {
+                Some(few) => few.into_iter().find(|it| Some(&it.id) > last),
+                None => ledger.catalog().licenses_after(last).next(),
+            };
             next.map(|license| license.id.clone())
         }
     };
@@ -305,6 +309,7 @@ async fn list_statements(
             return page(statements, Some(format!("{license}/{before}")));
         }
         looked_at += 1;
+        tokio::task::coop::consume_budget().await;
         let mut history = history_of(&license);
         while let Some(history) = &mut history
             && let Some(statement) = history.next(&state).await?
@@ -326,6 +331,21 @@ async fn list_statements(
         place = license_after(Some(&license)).map(|next| (next, u64::MAX));
     }
     page(statements, None)
+}
+
+/// A page of the statements of one license.
+pub(super) async fn of_license(
+    state: Arc<AdminState>,
+    license: &Name,
+    Paging { after, limit }: Paging,
+) -> Result<StatementPage, Problem> {
+    let query = StatementQuery {
+        after,
+        limit,
+        license: Some(license.to_string()),
+        ..StatementQuery::default()
+    };
+    Ok(list_statements(State(state), Query(query)).await?.0)
 }
 
 /// Get a statement

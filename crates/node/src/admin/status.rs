@@ -214,7 +214,7 @@ pub(super) async fn step_aside(
 }
 
 /// A revoked node learns of no further revocations, so it cannot tell whom to refuse.
-fn check_certificate(state: &AdminState) -> Result<(), Problem> {
+pub(super) fn check_certificate(state: &AdminState) -> Result<(), Problem> {
     match state.tls.is_revoked() {
         true => Err(problem::unavailable(
             "this node's certificate was revoked: renew it, or stop the node",

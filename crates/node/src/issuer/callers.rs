@@ -12,7 +12,8 @@ use tollgate_core::model::identity::{IdentityDigest, Lookup, SignatureAlgorithm,
 use tollgate_core::model::key_details::KeyKind;
 use tollgate_core::model::principal::Principal;
 use tollgate_core::model::terms::{CallerTerms, REQUESTS};
-use tollgate_core::protocol::message::ResolveOutcome;
+use tollgate_core::protocol::inquiry::CallerIds;
+use tollgate_core::protocol::message::{CallerEnd, ResolveOutcome};
 use tollgate_core::protocol::needs::can_decode_route;
 use tollgate_core::protocol::version::{EDGE_PROTOCOL, EDGE_PROTOCOL_2, EDGE_PROTOCOL_4};
 
@@ -44,10 +45,16 @@ pub(super) fn resolve(
             verifier(catalog, *digest, sealing).ok_or(CallerRefusal::Invalid)
         }
         Lookup::License(id) => catalog.caller_of_license(id, time),
+        Lookup::KeyId(id) => catalog.caller_of_key(id.as_str(), time),
     };
     let (principal, terms) = match caller {
         Ok(caller) => caller,
-        Err(refusal) => return (refused(refusal, protocol), Vec::new()),
+        Err(refusal) => {
+            let outcome = refused(refusal, protocol);
+            let end = outcome.end().filter(|_| protocol >= EDGE_PROTOCOL_4);
+            let named = end.and_then(|end| ended(catalog, lookup, secret, end));
+            return (named.unwrap_or(outcome), Vec::new());
+        }
     };
     let is_too_old = protocol < EDGE_PROTOCOL
         && (protocol < principal.edge_protocol_to_enforce(&terms)
@@ -74,6 +81,23 @@ pub(super) fn resolve(
             (ResolveOutcome::Licensed(principal, terms), accounts)
         }
     }
+}
+
+/// The refusal of a genuine credential, with the caller whom it belongs to.
+fn ended(
+    catalog: &Catalog,
+    lookup: &Lookup,
+    secret: &SecretMac,
+    end: CallerEnd,
+) -> Option<ResolveOutcome> {
+    let key = catalog.proven_key(lookup, secret)?.key;
+    let ids = CallerIds {
+        customer: catalog.license(key.license.as_str())?.customer.clone(),
+        license: key.license,
+        key: key.id,
+        environment: key.environment,
+    };
+    Some(ResolveOutcome::Ended(end, Box::new(Tagged(ids))))
 }
 
 /// What verifies the signatures of a signing key. The principal has no limits, so no lease is opened.

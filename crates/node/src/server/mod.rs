@@ -16,6 +16,7 @@ mod restart;
 mod revocations;
 mod startup;
 
+use crate::admin::portal::Portal;
 use crate::admin::{self, AdminListener, BindError};
 use crate::base::fatal::{EXIT_REMOVED, Fatal, StopReason};
 use crate::base::pepper::{Pepper, PepperError};
@@ -214,6 +215,10 @@ impl Server {
             let tls = Tls::load(config.tls_files(), Role::Node)?;
             check_identity(&config, &tls)?;
             let listeners = Listeners::open(&config, &tls).await?;
+            let portal = Portal::new(
+                &config.portal,
+                listeners.portal.as_ref().map(|it| it.address),
+            )?;
             let ledger = SharedLedger::up_to_version(FIRST_INCARNATION, version);
             let store = open_store(&config, &ledger).await?;
             let lineage = crate::storage::lineage::read(&config.data_dir)?;
@@ -232,6 +237,8 @@ impl Server {
                 recording: Arc::default(),
                 latency: admin::Latency::default(),
                 backups: Arc::default(),
+                portal,
+                scanning: tokio::sync::Mutex::default(),
                 backup_schedule: (config.backup.clone())
                     .map(|section| BackupSchedule::new(section, &config.cluster, &store)),
                 node,
@@ -255,6 +262,7 @@ impl Server {
                 quic,
                 admin,
                 metrics,
+                portal,
             } = listeners;
             let (admin_address, metrics_address) = (
                 admin.address,
@@ -318,6 +326,10 @@ impl Server {
             if let Some(metrics) = metrics {
                 let metrics = admin::serve_metrics(metrics, state.clone(), fatal.clone());
                 spawn("the metrics listener", Box::pin(metrics));
+            }
+            if let Some(portal) = portal {
+                let portal = admin::portal::serve(portal, state.clone(), fatal.clone());
+                spawn("the portal's listener", Box::pin(portal));
             }
             let (handover, ledger) = (Handover::default(), state.ledger.clone());
             let starting = Starting {
@@ -546,6 +558,7 @@ struct Listeners {
     quic: SocketAddr,
     admin: AdminListener,
     metrics: Option<AdminListener>,
+    portal: Option<AdminListener>,
 }
 
 impl Listeners {
@@ -553,6 +566,10 @@ impl Listeners {
         let admin = AdminListener::bind("listen.admin", config.listen.admin).await?;
         let metrics = match config.listen.metrics {
             Some(address) => Some(AdminListener::bind("listen.metrics", address).await?),
+            None => None,
+        };
+        let portal = match config.listen.portal {
+            Some(address) => Some(AdminListener::bind("listen.portal", address).await?),
             None => None,
         };
         let address = config.listen.quic;
@@ -565,6 +582,7 @@ impl Listeners {
             quic,
             admin,
             metrics,
+            portal,
         })
     }
 }

@@ -266,6 +266,7 @@ impl Starting {
             limiter: Mutex::new(ConnectionLimiter::new(EDGES_MAX)),
             sessions: Mutex::default(),
             waiting: Mutex::default(),
+            inquiries: Default::default(),
             traffic: Mutex::new(TrafficHistory::new(crate::base::clock::wall())),
         })));
         parts.spawn(restart::hand_over_saved_buckets(state.clone()));

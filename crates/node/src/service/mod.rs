@@ -12,6 +12,7 @@ pub mod connection;
 mod control;
 mod credentials;
 mod direct_reports;
+mod inquiries;
 mod lease;
 pub(crate) mod limiter;
 mod many_networks;
@@ -101,6 +102,8 @@ pub struct Service {
     pub(crate) limiter: Mutex<ConnectionLimiter<Connection>>,
     /// Each connection that serves a session, by that session and the connection's number.
     pub(crate) sessions: Mutex<BTreeMap<(SessionId, u64), SessionConnection>>,
+    /// The questions to edges that wait for answers.
+    pub(crate) inquiries: inquiries::Inquiries,
     /// The checks that edges have answered lately.
     pub(crate) traffic: Mutex<TrafficHistory>,
     /// When each edge of a former cluster has last turned this node down.

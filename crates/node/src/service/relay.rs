@@ -7,7 +7,7 @@ use super::connection::EdgeConnection;
 use super::{ProtocolViolation, count};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::protocol::message::NodeMessage;
-use tollgate_core::protocol::relay::{RELAYED_BYTES_MAX, Relayed};
+use tollgate_core::protocol::relay::{RELAYED_BYTES_MAX, RelayBody, Relayed};
 use tollgate_core::protocol::version::EDGE_PROTOCOL_4;
 
 pub(super) async fn take(
@@ -18,6 +18,10 @@ pub(super) async fn take(
     contact.require_protocol("Relay", EDGE_PROTOCOL_4)?;
     super::require_size("Relay", message.size_bytes(), RELAYED_BYTES_MAX)?;
     let service = &contact.service;
+    if let RelayBody::Finding(finding) = message.0.body {
+        service.inquiries.take(from, message.0.call, finding);
+        return Ok(());
+    }
     let Some((session, boot, message)) = service.ledger.read().route_relayed(from, message.0)
     else {
         return Ok(());

@@ -10,7 +10,8 @@ use std::path::Path;
 use std::time::Duration;
 use tollgate_edge::{Edge, EdgeError, EdgeSettings};
 use tollgate_gateway::{
-    Gateway, GatewayConfig, GatewayError, GrpcConfig, HttpSettings, OAuthConfig, ProxyConfig,
+    DecisionLogConfig, Gateway, GatewayConfig, GatewayError, GrpcConfig, HttpSettings, OAuthConfig,
+    ProxyConfig,
 };
 
 /// How long a graceful shutdown may take to return leased units, report usage and close the session.
@@ -30,6 +31,7 @@ pub struct EdgeFile {
     proxy: Option<ProxyConfig>,
     #[serde(default)]
     oauth: OAuthConfig,
+    decision_log: Option<DecisionLogConfig>,
 }
 
 impl EdgeFile {
@@ -46,6 +48,9 @@ impl EdgeFile {
             proxy.resolve_paths(base);
         }
         self.oauth.resolve_paths(base);
+        if let Some(log) = &mut self.decision_log {
+            log.resolve_paths(base);
+        }
         self.gateway().validate().map_err(|e| e.to_string())?;
         self.edge.validate().map_err(|e| e.to_string())
     }
@@ -55,6 +60,7 @@ impl EdgeFile {
         config.grpc = self.grpc.clone();
         config.proxy = self.proxy.clone();
         config.oauth = self.oauth.clone();
+        config.decision_log = self.decision_log.clone();
         config
     }
 }
@@ -153,8 +159,10 @@ async fn serve(
             reason = edge.failed() => failure = Some(reason),
         }
     };
+    let flushed = gateway.flush_decision_log();
     gateway.serve(ended).await;
     let left = edge.close(CLOSE_DEADLINE).await;
+    flushed.await;
     if let Some(reason) = failure {
         return Err(Failure::failed(format!(
             "the edge has stopped permanently: {reason}"

@@ -1,9 +1,11 @@
 //! `tollgate explain`: asks an edge how it would decide a request, and prints each step.
 
 use super::dev::discovery::Running;
+use crate::admin::client::AdminClient;
+use crate::admin::responses::encode;
 use crate::cli::args::Explain;
 use crate::cli::host::HostPort;
-use crate::cli::output::{Exit, Failure, OutputFormat, show};
+use crate::cli::output::{Exit, Failure, OutputFormat, number, show, table, warn};
 use crate::cli::terminal::one_line;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
@@ -17,6 +19,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
+use tollgate_api::support::{Explanation, Refusal, Refusals};
 
 /// The most bytes that are read from the file with the credential. No access token is longer.
 const CREDENTIAL_BYTES_MAX: u64 = 16 * 1024;
@@ -30,9 +33,7 @@ const DEADLINE: Duration = Duration::from_secs(70);
 /// # Errors
 /// Returns [`Failure`] if the file or an option is wrong, or no edge answers. A refusal is no error.
 pub async fn run(format: OutputFormat, args: &Explain) -> Result<(), Failure> {
-    let credential = args.credential_file.as_deref().map(read_credential);
-    let check = json!({
-        "credential": credential.transpose()?.unwrap_or_default(),
+    let mut check = json!({
         "method": args.method,
         "path": args.path,
         "client_ip": args.client_ip,
@@ -41,9 +42,13 @@ pub async fn run(format: OutputFormat, args: &Explain) -> Result<(), Failure> {
         "costs": args.cost.iter().cloned().collect::<BTreeMap<_, _>>(),
         "scopes": args.scopes,
         "feature": args.feature,
-        "peek": true,
-        "explain": true,
     });
+    if args.license.is_some() || args.key.is_some() {
+        return by_id(format, args, check).await;
+    }
+    let credential = args.credential_file.as_deref().map(read_credential);
+    check["credential"] = credential.transpose()?.unwrap_or_default().into();
+    (check["peek"], check["explain"]) = (true.into(), true.into());
     let Some(edge) = args
         .edge
         .clone()
@@ -77,6 +82,56 @@ pub async fn run(format: OutputFormat, args: &Explain) -> Result<(), Failure> {
              `http.listen` address, not its proxy or a node"
         ))),
     }
+}
+
+/// Has a node pass the question on to an edge, and adds the recent refusals.
+async fn by_id(format: OutputFormat, args: &Explain, mut check: Value) -> Result<(), Failure> {
+    (check["license"], check["key"]) = (json!(args.license), json!(args.key));
+    let client = AdminClient::from_args(&args.admin).await?;
+    let explanation: Explanation = client.try_out("/admin/v1/explain", &[], &check).await?;
+    let path = format!(
+        "/admin/v1/licenses/{}/refusals",
+        encode(&explanation.license)
+    );
+    let Refusals {
+        mut refusals,
+        edges,
+        edges_answered,
+    } = client.get(&path).await?;
+    if edges_answered < edges {
+        warn(format!(
+            "only {edges_answered} of {edges} edges have listed their refusals"
+        ));
+    }
+    refusals.retain(|it| args.key.as_ref().is_none_or(|key| it.key == *key));
+    let mut answer = json!(explanation);
+    answer["refusals"] = json!(refusals);
+    show(format, &answer, |answer| {
+        format!("{}\n\n{}", to_text(answer), refusal_table(&refusals))
+    })
+}
+
+fn refusal_table(refusals: &[Refusal]) -> String {
+    if refusals.is_empty() {
+        return "The edges remember no refusal.".to_owned();
+    }
+    let rows = refusals.iter().cloned().map(|it| {
+        let [route, limit, address] =
+            [it.route, it.limit, it.address].map(|it| it.unwrap_or_else(|| "-".to_owned()));
+        vec![
+            it.time,
+            number(it.count),
+            it.key,
+            route,
+            it.reason,
+            limit,
+            address,
+        ]
+    });
+    let columns = [
+        "time", "count", "key", "route", "reason", "limit", "address",
+    ];
+    format!("Recent refusals:\n{}", table(&columns, rows))
 }
 
 fn read_credential(file: &Path) -> Result<String, Failure> {

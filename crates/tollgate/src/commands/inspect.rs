@@ -7,6 +7,7 @@ use crate::cli::args::{AccountsArgs, UsageArgs};
 use crate::cli::output::{Failure, OutputFormat, number, say, show, table};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 // This path is part of the released API.
 pub use super::status::status;
@@ -41,12 +42,11 @@ pub async fn usage(format: OutputFormat, args: &UsageArgs) -> Result<(), Failure
     show_usage(format, &rows)?;
     if format == OutputFormat::Table && args.license.is_none() {
         let accounts = account_rows(&client, args.customer.as_deref()).await?;
-        let out = accounts.iter().filter(|row| row.out > 0).count();
-        if out > 0 {
-            let out = number(out as u64);
+        let lost = accounts.iter().filter(|row| row.lost > 0).count();
+        if lost > 0 {
+            let lost = number(lost as u64);
             let line = format!(
-                "\nAccounts with outstanding units: {out}. These units are held by edges and \
-                 issuers, or were lost. See `tollgate accounts --out`."
+                "\nAccounts with units that a crash has lost: {lost}. See `tollgate accounts --lost`."
             );
             say(format, line);
         }
@@ -61,7 +61,11 @@ fn show_usage(format: OutputFormat, rows: &[Value]) -> Result<(), Failure> {
         }
         let word = |row: &Value, field: &str| row[field].as_str().unwrap_or("-").to_owned();
         let units = |row: &Value| row["units"].as_u64().unwrap_or(0);
-        let total: u64 = rows.iter().map(units).sum();
+        let mut totals = BTreeMap::<String, u64>::new();
+        for row in rows.iter() {
+            let total = totals.entry(word(row, "meter")).or_default();
+            *total = total.saturating_add(units(row));
+        }
         let mut shown: Vec<Vec<String>> = rows
             .iter()
             .map(|row| {
@@ -72,10 +76,13 @@ fn show_usage(format: OutputFormat, rows: &[Value]) -> Result<(), Failure> {
                 cells
             })
             .collect();
-        let mut sum = vec![String::new(); 6];
-        sum[0] = "(total)".to_owned();
-        sum[5] = number(total);
-        shown.push(sum);
+        for (meter, total) in totals {
+            shown.push(
+                ["(total)", "", "", &meter, "", &number(total)]
+                    .map(str::to_owned)
+                    .into(),
+            );
+        }
         table(
             &[
                 "customer",

@@ -246,6 +246,7 @@ fn resolve_outcomes() -> Vec<ResolveOutcome> {
         ResolveOutcome::KeyExpired,
         ResolveOutcome::LicenseExpired,
         ResolveOutcome::LicenseCancelled,
+        crate::golden_support::ended("Revoked"),
     ]
 }
 

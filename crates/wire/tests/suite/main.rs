@@ -16,4 +16,5 @@ mod golden_relay;
 mod golden_resources;
 mod golden_schedules;
 mod golden_seats;
+mod golden_support;
 mod loopback;

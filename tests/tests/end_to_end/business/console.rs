@@ -1,12 +1,26 @@
-//! The console in Chromium. The steps are in `tests/tools/console/drive.js`.
+//! The console and the portal in Chromium. The steps are in `tests/tools/console`.
 
 use crate::guarding::setup::{greeting, start_dev};
-use crate::process::{Exit, run};
+use crate::process::{Exit, PROGRAM, run};
 use crate::tools::{self, must_succeed, root};
 use std::process::Command;
 
 #[test]
 fn every_page_of_the_console_works_by_keyboard() {
+    drive("drive.js");
+}
+
+#[test]
+fn support_does_its_six_tasks_on_a_desktop_and_a_phone() {
+    drive("tasks.js");
+}
+
+#[test]
+fn a_customer_visits_the_portal_on_a_desktop_and_a_phone() {
+    drive("portal.js");
+}
+
+fn drive(script: &str) {
     if tools::is_missing("console") {
         return;
     }
@@ -15,8 +29,15 @@ fn every_page_of_the_console_works_by_keyboard() {
         tempfile::tempdir().unwrap(),
         root().join("tests/tools/console"),
     );
-    let catalog = scripts.join("catalog.toml");
-    let arguments = ["--catalog", catalog.to_str().unwrap(), "--output", "json"];
+    let [catalog, config] = ["catalog.toml", "portal.toml"].map(|file| scripts.join(file));
+    let arguments = [
+        "--catalog",
+        catalog.to_str().unwrap(),
+        "--config",
+        config.to_str().unwrap(),
+        "--output",
+        "json",
+    ];
     let (dev, printed) = start_dev(dir.path(), &arguments);
     let second_admin: Vec<_> = "certs --dir .tollgate/tls --cluster dev --admin bea"
         .split(' ')
@@ -26,9 +47,11 @@ fn every_page_of_the_console_works_by_keyboard() {
 
     must_succeed(
         Command::new("node")
-            .arg(scripts.join("drive.js"))
+            .arg(scripts.join(script))
             .arg(greeting(&printed).to_string())
             .arg(dir.path().join(".tollgate/tls"))
+            .current_dir(dir.path())
+            .env("TOLLGATE_BIN", PROGRAM)
             .env("no_proxy", "*"),
     );
     dev.stop();

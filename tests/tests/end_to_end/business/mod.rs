@@ -18,3 +18,4 @@ mod standalone;
 mod statements;
 mod story;
 mod stripe;
+mod support;

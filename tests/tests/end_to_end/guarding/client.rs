@@ -7,27 +7,27 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 
 /// A response. Header names are in lower case.
 #[derive(Debug)]
-pub(super) struct Response {
-    pub(super) status: u16,
+pub(crate) struct Response {
+    pub(crate) status: u16,
     headers: Vec<(String, String)>,
-    pub(super) body: String,
+    pub(crate) body: String,
 }
 
 impl Response {
     /// The value of a header, which must not appear twice.
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let mut found = self.headers.iter().filter(|(found, _)| found == name);
         let first = found.next().map(|(_, value)| value.as_str());
         assert!(found.next().is_none(), "{name} is repeated in {self:?}");
         first
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("not JSON: {self:?}"))
     }
 
     /// Asserts that this is a problem document with the given status, and returns the document.
-    pub(super) fn problem(&self, status: u16) -> Value {
+    pub(crate) fn problem(&self, status: u16) -> Value {
         assert_eq!(self.status, status, "{self:?}");
         assert_eq!(
             self.header("content-type"),
@@ -40,27 +40,27 @@ impl Response {
     }
 }
 
-pub(super) struct Connection(BufReader<TcpStream>);
+pub(crate) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    pub(super) fn open(address: SocketAddr) -> Self {
+    pub(crate) fn open(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
         stream.set_nodelay(true).unwrap();
         Self(BufReader::new(stream))
     }
 
-    pub(super) fn write(&mut self, bytes: &str) {
+    pub(crate) fn write(&mut self, bytes: &str) {
         self.0.get_mut().write_all(bytes.as_bytes()).unwrap();
     }
 
     /// Writes to a peer that may answer and close the connection before it has read everything.
-    pub(super) fn write_until_closed(&mut self, bytes: &str) {
+    pub(crate) fn write_until_closed(&mut self, bytes: &str) {
         let _ = self.0.get_mut().write_all(bytes.as_bytes());
     }
 
     /// Sends the head of a request. `start` is its method and target.
-    pub(super) fn send(&mut self, start: &str, headers: &[&str]) -> &mut Self {
+    pub(crate) fn send(&mut self, start: &str, headers: &[&str]) -> &mut Self {
         let lines: String = headers.iter().map(|line| format!("{line}\r\n")).collect();
         self.write(&format!(
             "{start} HTTP/1.1\r\nhost: api.example\r\n{lines}\r\n"
@@ -68,14 +68,14 @@ impl Connection {
         self
     }
 
-    pub(super) fn line(&mut self) -> String {
+    pub(crate) fn line(&mut self) -> String {
         let mut line = String::new();
         self.0.read_line(&mut line).unwrap();
         line.trim_end().to_owned()
     }
 
     /// Reads the status and the headers, and leaves the body unread.
-    pub(super) fn head(&mut self) -> Response {
+    pub(crate) fn head(&mut self) -> Response {
         let first = self.line();
         let status = first
             .split(' ')
@@ -94,14 +94,14 @@ impl Connection {
     }
 
     /// Reads one chunk of a chunked body, or `None` at its end.
-    pub(super) fn chunk(&mut self) -> Option<String> {
+    pub(crate) fn chunk(&mut self) -> Option<String> {
         let length = usize::from_str_radix(&self.line(), 16).unwrap();
         let chunk = self.exactly(length);
         self.line();
         (length > 0).then_some(chunk)
     }
 
-    pub(super) fn response(&mut self) -> Response {
+    pub(crate) fn response(&mut self) -> Response {
         let mut response = self.head();
         response.body = match response.header("content-length") {
             Some(length) => self.exactly(length.parse().unwrap()),
@@ -111,7 +111,7 @@ impl Connection {
     }
 
     /// Waits for the next byte, and returns true if the peer closes the connection instead.
-    pub(super) fn is_closed(&mut self) -> bool {
+    pub(crate) fn is_closed(&mut self) -> bool {
         match self.0.read(&mut [0]) {
             Ok(count) => count == 0,
             Err(error) => error.kind() == std::io::ErrorKind::ConnectionReset,
@@ -119,12 +119,12 @@ impl Connection {
     }
 
     /// Reads and discards everything until the peer closes the connection.
-    pub(super) fn drain(&mut self) {
+    pub(crate) fn drain(&mut self) {
         let _ = self.0.read_to_end(&mut Vec::new());
     }
 
     /// Closes the sending half of the connection, which a server takes as the client hanging up.
-    pub(super) fn hang_up(&mut self) {
+    pub(crate) fn hang_up(&mut self) {
         self.0.get_ref().shutdown(Shutdown::Write).unwrap();
     }
 
@@ -136,10 +136,10 @@ impl Connection {
 }
 
 /// Makes one request on a connection of its own.
-pub(super) fn request(address: SocketAddr, start: &str, headers: &[&str]) -> Response {
+pub(crate) fn request(address: SocketAddr, start: &str, headers: &[&str]) -> Response {
     Connection::open(address).send(start, headers).response()
 }
 
-pub(super) fn bearer(key: &str) -> String {
+pub(crate) fn bearer(key: &str) -> String {
     format!("Authorization: Bearer {key}")
 }

@@ -3,7 +3,7 @@
 
 mod adapters;
 mod catalog;
-mod client;
+pub(crate) mod client;
 mod credentials;
 mod dev;
 mod existing_api;

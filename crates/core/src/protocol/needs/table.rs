@@ -34,6 +34,7 @@ use crate::protocol::delivery::{
     DestinationAction, DestinationChange, Format, SentUnits, Settings,
 };
 use crate::protocol::item::{RestrictedKey, TaggedItem};
+use crate::protocol::portal::{PortalArea, PortalChange, PortalGrant};
 use crate::protocol::resources::{Guard, LabelChange, ResourceItem};
 use crate::protocol::seats::SeatId;
 use std::collections::BTreeMap;
@@ -140,6 +141,7 @@ fields! {
         id: any, name: any, role: inner, sha256: any, lifetime_ms: any, caller_role: inner,
         certificate: cluster_4,
     }
+    PortalGrant { customer: any, allow: all, max_keys: any, return_url: any }
     DestinationChange { id: any, action: inner }
     Settings {
         url: any, meters: any, events: any, batch_size: any, customer_field: any, event_names: any,
@@ -277,8 +279,21 @@ variants! {
         Self::NoteBackup { id: _, node: _, began: _ }
         | Self::RevokeCertificate { serial: _, holder: _ }
         | Self::AdoptEdges => CLUSTER_4,
+        Self::Portal(_, change) => CLUSTER_4.and(change.needs()),
     }
-    AdminRole { Self::Admin | Self::Operator | Self::Billing | Self::Viewer => CLUSTER_3 }
+    PortalChange {
+        Self::Create { grant, link: _, lifetime_ms: _ } => grant.needs(),
+        Self::Open(_)
+        | Self::Close
+        | Self::CreateKey { license: _, key: _, mac: _, name: _ }
+        | Self::RotateKey { key: _, mac: _, overlap_ms: _ }
+        | Self::RevokeKey(_) => CLUSTER_4,
+    }
+    PortalArea { Self::Usage | Self::Keys | Self::Statements => CLUSTER_4 }
+    AdminRole {
+        Self::Admin | Self::Operator | Self::Billing | Self::Viewer => CLUSTER_3,
+        Self::Support => CLUSTER_4,
+    }
     ResourceKind {
         Self::Plans | Self::Routes | Self::Customers | Self::Licenses | Self::Keys
         | Self::IdentityProviders | Self::Seats | Self::Credits | Self::WriteOffs | Self::Billing

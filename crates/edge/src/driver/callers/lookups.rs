@@ -10,7 +10,9 @@ use crate::principal::{Caller, Parts};
 use std::sync::Arc;
 use tollgate_core::base::ids::{Boot, NodeId, Revision};
 use tollgate_core::base::time::Mono;
-use tollgate_core::protocol::message::{ResolveAnswer, ResolveOutcome, SlotAnswer, SlotOutcome};
+use tollgate_core::protocol::message::{
+    CallerEnd, ResolveAnswer, ResolveOutcome, SlotAnswer, SlotOutcome,
+};
 
 impl Callers {
     /// Sends the lookups that are new or unanswered.
@@ -77,17 +79,14 @@ impl Callers {
                 Self::take_units(cx, from, revision, &caller, part);
             }
         }
-        let reason = match outcome {
-            ResolveOutcome::Revoked => Reason::CredentialRevoked,
-            ResolveOutcome::KeyExpired => Reason::CredentialExpired,
-            ResolveOutcome::LicenseSuspended | ResolveOutcome::LicenseCancelled => {
+        let reason = match outcome.end() {
+            Some(CallerEnd::Revoked) => Reason::CredentialRevoked,
+            Some(CallerEnd::KeyExpired) => Reason::CredentialExpired,
+            Some(CallerEnd::LicenseSuspended | CallerEnd::LicenseCancelled) => {
                 Reason::LicenseSuspended
             }
-            ResolveOutcome::LicenseExpired => Reason::LicenseExpired,
-            ResolveOutcome::Principal(_)
-            | ResolveOutcome::Licensed(..)
-            | ResolveOutcome::Invalid
-            | ResolveOutcome::Unconfirmed => Reason::CredentialInvalid,
+            Some(CallerEnd::LicenseExpired) => Reason::LicenseExpired,
+            None => Reason::CredentialInvalid,
         };
         if let (Some(guess), Reason::CredentialInvalid) = (pending.guess, reason) {
             guess.wrong(cx.now);
@@ -95,7 +94,11 @@ impl Callers {
         let denial = Denial {
             reason,
             index: revision.index,
-            is_cancelled: outcome == ResolveOutcome::LicenseCancelled,
+            is_cancelled: outcome.end() == Some(CallerEnd::LicenseCancelled),
+            caller: match outcome {
+                ResolveOutcome::Ended(_, ids) => Some(Arc::new(ids.0)),
+                _ => None,
+            },
         };
         self.deny(pending.hash, denial);
         for (wake, _) in pending.waiting {

@@ -170,7 +170,9 @@ impl Callers {
             Ending::LicenseExpired => Reason::LicenseExpired,
             Ending::PastDue => Reason::LicenseSuspended,
         };
-        self.deny(credential, Denial::new(reason, cx.catalog.known().index));
+        let mut denial = Denial::new(reason, cx.catalog.known().index);
+        denial.caller = self.cache.owner(credential).map(Into::into);
+        self.deny(credential, denial);
         self.forget(hash);
     }
 }

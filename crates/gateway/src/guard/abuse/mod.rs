@@ -1,4 +1,5 @@
-//! [`AbuseGuard`]: watches the decisions of all adapters for callers that misbehave.
+//! [`AbuseGuard`]: watches the decisions of all adapters for callers that misbehave, and passes
+//! them on to the recent refusals and the decision log.
 //!
 //! An adapter passes a request through [`AbuseGuard::screen`], asks the edge about
 //! [`Screened::request`], and shows the decision to [`Screened::finish`].
@@ -11,13 +12,16 @@ pub(crate) use networks::THRESHOLD_DEFAULT as MANY_NETWORKS_DEFAULT;
 pub use penalty_box::PenaltyBoxConfig;
 
 use super::SettingError;
+use super::decision_log::{DecisionLog, LogEntry, TRACEPARENT};
 use super::reply::rounded;
+use crate::problem::Problem;
+use http::HeaderMap;
 use networks::NetworkWatch;
 use penalty_box::PenaltyBox;
 use refusal_counts::RefusalCounts;
 use std::sync::Arc;
 use std::time::Instant;
-use tollgate_edge::{Decision, Edge, Identity, Reason, Request};
+use tollgate_edge::{Decision, Edge, Identity, Reason, Request, ReservationId};
 
 /// The penalty box, the counts of refusals and the count of each key's networks. Clones share them.
 #[derive(Clone)]
@@ -25,6 +29,7 @@ pub(crate) struct AbuseGuard {
     pub(crate) penalty_box: Option<Arc<PenaltyBox>>,
     pub(crate) refusals: Arc<RefusalCounts>,
     networks: Option<Arc<NetworkWatch>>,
+    pub(crate) log: Option<Arc<DecisionLog>>,
 }
 
 impl Default for AbuseGuard {
@@ -32,6 +37,7 @@ impl Default for AbuseGuard {
         Self {
             penalty_box: None,
             refusals: Arc::default(),
+            log: None,
             networks: Some(Arc::new(NetworkWatch::new(MANY_NETWORKS_DEFAULT))),
         }
     }
@@ -62,8 +68,13 @@ impl AbuseGuard {
         Ok(())
     }
 
-    /// Finds out whether the request's caller is in the penalty box.
-    pub(crate) fn screen<'a>(&'a self, edge: &'a Edge, request: Request<'a>) -> Screened<'a> {
+    /// Finds out whether the request's caller is in the penalty box. `headers` may name its trace.
+    pub(crate) fn screen<'a>(
+        &'a self,
+        edge: &'a Edge,
+        request: Request<'a>,
+        headers: &'a HeaderMap,
+    ) -> Screened<'a> {
         let penalty = self.penalty_box.as_ref().and_then(|penalty_box| {
             let caller = edge.on(&request).caller_id();
             let left = penalty_box.time_left(Instant::now(), caller, &request)?;
@@ -78,7 +89,8 @@ impl AbuseGuard {
         Screened {
             guard: self,
             edge,
-            request,
+            request: request.unremembered(),
+            headers,
             penalty,
         }
     }
@@ -89,6 +101,7 @@ pub(crate) struct Screened<'a> {
     guard: &'a AbuseGuard,
     edge: &'a Edge,
     request: Request<'a>,
+    headers: &'a HeaderMap,
     /// For a caller in the penalty box, its rejection and the ms until it is released.
     penalty: Option<(Identity, u64)>,
 }
@@ -113,9 +126,13 @@ impl Screened<'_> {
         decision
     }
 
-    /// If a limit made this refusal, counts it for the metrics and against the caller.
+    /// Remembers a refusal. If a limit made it, counts it for the metrics and against the caller.
     #[cold]
     fn note_refusal(&self, decision: &Decision) {
+        let (reason, route) = (decision.reason().as_str(), decision.route().map(|it| &**it));
+        self.edge
+            .on(&self.request)
+            .remember_refusal(reason, route, decision.refused_by());
         let (Some(plan), Some(limit)) = (decision.plan(), decision.refused_by()) else {
             return;
         };
@@ -129,8 +146,31 @@ impl Screened<'_> {
         }
     }
 
-    /// Takes note of the decision, and completes it.
-    pub(crate) fn finish(&self, decision: Decision) -> Decision {
+    /// Takes note of a problem that has ended the request without a decision, if it is a refusal with a reason.
+    pub(crate) fn note_problem(&self, problem: &Problem) {
+        let Some(reason) = problem.member("reason").and_then(|it| it.as_str()) else {
+            return;
+        };
+        let (edge, request) = (self.edge, &self.request);
+        let route = request
+            .method
+            .zip(request.path)
+            .and_then(|(method, path)| edge.route(method, path));
+        edge.on(request)
+            .remember_refusal(reason, route.as_deref(), None);
+        if let Some(log) = &self.guard.log {
+            log.write(LogEntry::refused(
+                edge.on(request).owner(),
+                request,
+                self.headers.get(TRACEPARENT),
+                route,
+                reason.to_owned().into(),
+            ));
+        }
+    }
+
+    /// Takes note of the decision, and completes it. `held` is the reservation that it has made.
+    pub(crate) fn finish(&self, decision: Decision, held: Option<ReservationId>) -> Decision {
         let Self {
             guard,
             edge,
@@ -139,6 +179,21 @@ impl Screened<'_> {
         } = self;
         if !decision.is_allowed() {
             self.note_refusal(&decision);
+        }
+        if let Some(log) = &guard.log
+            && (!decision.is_allowed() || log.samples())
+        {
+            let entry = LogEntry::decided(
+                edge,
+                request,
+                self.headers.get(TRACEPARENT),
+                &decision,
+                held.is_some(),
+            );
+            match held {
+                Some(id) => log.write_when_settled(entry, edge, id),
+                None => log.write(entry),
+            }
         }
         if let (Some(penalty_box), Some(_)) = (&guard.penalty_box, &self.penalty)
             && decision.reason() == Reason::RateLimited

@@ -38,7 +38,7 @@ pub(super) fn note(state: &Arc<AdminState>, caller: &Caller) {
         ledger.cluster_version() >= CLUSTER_VERSION_3
             && known.is_none_or(|known| ledger.time().since_ms(known.last) >= RESOLUTION_MS)
     };
-    if !is_due || !state.recording.callers().insert(caller.0.clone()) {
+    if !is_due || !state.recording.callers().insert(caller.peer.clone()) {
         return;
     }
     let command = Command::Admin(Box::new(AdminCommand {
@@ -50,7 +50,7 @@ pub(super) fn note(state: &Arc<AdminState>, caller: &Caller) {
     }));
     // The task must not hold the node's state, which would keep the store open after a stop.
     let (proposer, recording) = (state.proposer.clone(), state.recording.clone());
-    let peer = caller.0.clone();
+    let peer = caller.peer.clone();
     tokio::spawn(async move {
         if let Err(error) = proposer.propose(&command).await {
             tracing::debug!(%error, %peer, "the caller's next request will record its use");

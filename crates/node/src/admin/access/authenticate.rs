@@ -4,7 +4,7 @@ use super::{api_use, cross_site};
 use crate::admin::changes::catch_up;
 use crate::admin::connection::Connection;
 use crate::admin::problem::{self, Problem};
-use crate::admin::roles::{self, Caller};
+use crate::admin::roles::Caller;
 use crate::admin::{AdminState, CONNECTIONS_PER_PEER_MAX};
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -15,7 +15,6 @@ use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use tollgate_api::access::{TOKEN_PREFIX, TokenParts};
 use tollgate_core::model::account::Name;
-use tollgate_wire::identity::PeerIdentity;
 
 /// Attaches the [`Caller`] to a request, or refuses the request.
 pub(in crate::admin) async fn authenticate(
@@ -25,36 +24,37 @@ pub(in crate::admin) async fn authenticate(
     next: Next,
 ) -> Result<Response, Problem> {
     cross_site::check(&request)?;
-    let peer = match (bearer(request.headers()), &connection.certificate) {
+    let caller = match (bearer(request.headers()), &connection.certificate) {
         // A credential that is meant for something else, such as a proxy, is ignored.
-        (Some(token), Some(peer)) if !token.starts_with(TOKEN_PREFIX) => peer.clone(),
+        (Some(token), Some(peer)) if !token.starts_with(TOKEN_PREFIX) => {
+            Caller::of_certificate(peer)
+        }
         (Some(token), _) => verify(&state, token).await?,
-        (None, Some(peer)) => peer.clone(),
+        (None, Some(peer)) => Caller::of_certificate(peer),
         (None, None) => {
             return Err(unauthenticated(
                 "present a client certificate, or an admin token as `Authorization: Bearer TOKEN`",
             ));
         }
     };
-    if !connection.admit(&peer).await {
+    if !connection.admit(&caller.peer).await {
         return Err(problem::unavailable(format!(
             "this token already has {CONNECTIONS_PER_PEER_MAX} connections to this node: close \
              some and repeat the request"
         )));
     }
-    let caller = Caller(peer);
     api_use::note(&state, &caller);
     request.extensions_mut().insert(caller);
     Ok(next.run(request).await)
 }
 
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(in crate::admin) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = value.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-async fn verify(state: &AdminState, text: &str) -> Result<PeerIdentity, Problem> {
+async fn verify(state: &AdminState, text: &str) -> Result<Caller, Problem> {
     let unknown = || unauthenticated("this is not an admin token of this cluster");
     let parts = TokenParts::parse(text).filter(|it| it.cluster == state.cluster.as_str());
     let id = parts.and_then(|parts| Name::new(parts.id).ok());
@@ -77,9 +77,7 @@ async fn verify(state: &AdminState, text: &str) -> Result<PeerIdentity, Problem>
         let expires = token.expires;
         return Err(unauthenticated(&format!("this token expired at {expires}")));
     }
-    let (cluster, role) = (state.cluster.as_str(), roles::of_token(token.role));
-    PeerIdentity::new(cluster, role, token.principal.as_str())
-        .map_err(|error| problem::internal(error.to_string()))
+    Caller::of_token(&state.cluster, &token.principal, token.role)
 }
 
 fn unauthenticated(detail: &str) -> Problem {

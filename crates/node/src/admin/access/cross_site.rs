@@ -22,7 +22,8 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
     ))
 }
 
-fn is_same_origin(request: &Request) -> bool {
+/// False if a browser says that a page of another origin has sent the request.
+pub(in crate::admin) fn is_same_origin(request: &Request) -> bool {
     let headers = request.headers();
     // This header stays right behind a proxy that rewrites `Host`, so it is preferred.
     if let Some(site) = headers.get("sec-fetch-site") {

@@ -9,7 +9,8 @@ mod evidence;
 mod tokens;
 
 pub(crate) use api_use::Recording;
-pub(super) use authenticate::authenticate;
+pub(super) use authenticate::{authenticate, bearer};
+pub(super) use cross_site::is_same_origin;
 
 use super::problem::{self, Problem};
 use super::roles;
@@ -48,7 +49,7 @@ pub(super) fn routes() -> Routes {
 
 /// The time by which tokens expire. Ledger time stands still without a majority, so the node's own
 /// clock counts as well.
-fn now(ledger: &Ledger) -> LedgerTime {
+pub(super) fn now(ledger: &Ledger) -> LedgerTime {
     ledger.time().max(clock::wall())
 }
 

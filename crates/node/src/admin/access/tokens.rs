@@ -39,7 +39,7 @@ pub(super) async fn me(
     let token = ledger.token_of(principal);
     Json(Me {
         name: token.map_or(principal, |token| &token.name).to_string(),
-        role: caller.0.role().to_string(),
+        role: caller.role_name().to_owned(),
         person: ledger.person_of(principal).to_string(),
         method: token.map_or("certificate", |_| "token").to_owned(),
         principal: principal.to_string(),
@@ -95,7 +95,11 @@ pub(super) async fn create(
     let request: CreateToken = read(body).await?;
     let about = About::new(&caller, &headers, request.reason)?;
     let role = AdminRole::named(&request.role).ok_or_else(|| {
-        problem::field("role", &request.role, "admin, operator, billing or viewer")
+        problem::field(
+            "role",
+            &request.role,
+            "admin, operator, billing, support or viewer",
+        )
     })?;
     let (id, secret) = (hex::encode(&random::<6>()?), hex::encode(&random::<32>()?));
     let parts = TokenParts {

@@ -20,15 +20,16 @@ macro_rules! resources {
     ($(
         $kind:ident: $article:literal $noun:literal $(reading $part:literal)?,
         at $path:literal ($($name:literal $id:ident: $about:literal),*), tag $tag:literal,
-        $new:ident, $patch:ident => $row:ident;
+        $new:ident, $patch:ident => $row:ident, by $roles:ident;
     )*) => {
         pub(super) fn routes() -> Routes {
             let reading = Routes::new().routes(routes!(get_key))$(.routes(routes!($kind::get)))*;
-            let changing = Routes::new()
-                $(.routes(routes!($kind::create)).routes(routes!($kind::update)))*;
             only(roles::READING, reading)
                 .merge(only(roles::KEYS, Routes::new().routes(routes!(update_key))))
-                .merge(only(roles::CATALOG, changing))
+                $(.merge(only(
+                    roles::$roles,
+                    Routes::new().routes(routes!($kind::create)).routes(routes!($kind::update)),
+                )))*
         }
 
         $(mod $kind {
@@ -77,29 +78,29 @@ macro_rules! resources {
 
 resources! {
     customer: "a" "customer", at "/customers" ("id" id: "Its id."), tag "customers",
-        NewCustomer, CustomerPatch => Customer;
+        NewCustomer, CustomerPatch => Customer, by CUSTOMERS;
     license: "a" "license", at "/licenses" ("id" id: "Its id."), tag "licenses",
-        NewLicense, LicensePatch => License;
+        NewLicense, LicensePatch => License, by CUSTOMERS;
     plan: "a" "plan" reading "the newest version of", at "/plans" ("id" id: "Its id."), tag "plans",
-        NewPlan, PlanPatch => Plan;
+        NewPlan, PlanPatch => Plan, by CATALOG;
     meter: "a" "meter", at "/meters" ("id" id: "Its id."), tag "meters",
-        NewMeter, MeterPatch => Meter;
+        NewMeter, MeterPatch => Meter, by CATALOG;
     route: "a" "route", at "/routes" ("id" id: "Its id."), tag "routes",
-        NewRoute, RoutePatch => Route;
+        NewRoute, RoutePatch => Route, by CATALOG;
     identity_provider: "an" "identity provider",
         at "/identity-providers" ("id" id: "Its id."), tag "callers",
-        NewIdentityProvider, IdentityProviderPatch => IdentityProvider;
+        NewIdentityProvider, IdentityProviderPatch => IdentityProvider, by CATALOG;
     oauth_client: "an" "OAuth client",
         at "/oauth-clients" (
             "provider" provider: "The id of its identity provider.",
             "id" id: "Its id at the provider."
         ), tag "callers",
-        NewOauthClient, OauthClientPatch => OauthClient;
+        NewOauthClient, OauthClientPatch => OauthClient, by CATALOG;
     signing_key: "a" "signing key",
         at "/signing-keys" ("id" id: "The `keyid` of its signatures."), tag "callers",
-        NewSigningKey, SigningKeyPatch => SigningKey;
+        NewSigningKey, SigningKeyPatch => SigningKey, by CATALOG;
     anonymous: "the" "anonymous caller", at "/anonymous" (), tag "callers",
-        NewAnonymous, AnonymousPatch => Anonymous;
+        NewAnonymous, AnonymousPatch => Anonymous, by CATALOG;
 }
 
 // A key is not in that table, because it is generated and more roles may update it.

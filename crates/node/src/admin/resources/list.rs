@@ -2,13 +2,14 @@
 
 use super::rows;
 use crate::admin::AdminState;
-use crate::admin::changes::name;
-use crate::admin::listings::{Page, SLICE_ROWS, page, rows_and_cursor};
+use crate::admin::changes::{external_id, name};
+use crate::admin::listings::{Page, SLICE_ROWS, few_licenses_of, page, rows_and_cursor};
 use crate::admin::problem::{self, Problem};
 use crate::admin::routes::Routes;
 use axum::Json;
 use axum::extract::{Query, State};
 use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use tollgate_api::catalog::{
@@ -45,6 +46,7 @@ struct CustomerQuery {
     after: Option<String>,
     limit: Option<usize>,
     q: Option<String>,
+    ids: Option<String>,
     // Every listing of the catalog accepts these two, and this one ignores them.
     customer: Option<String>,
     license: Option<String>,
@@ -62,6 +64,7 @@ async fn customers(
         after,
         limit,
         q,
+        ids,
         customer,
         license,
     } = query;
@@ -71,6 +74,8 @@ async fn customers(
         customer,
         license,
     };
+    let ids = ids.map(|ids| ids.split(',').map(|id| external_id("ids", id)).collect());
+    let ids: Option<BTreeSet<Name>> = ids.transpose()?;
     let sought = q.unwrap_or_default().trim().to_lowercase();
     // An id from an identity provider is stored with escapes.
     let escaped = Name::of_external_id(&sought)
@@ -87,14 +92,23 @@ async fn customers(
     };
     let read = |ledger: &Ledger, after: Option<&Name>| {
         let catalog = ledger.catalog();
-        let some = catalog.customers_after(after).take(SLICE_ROWS);
-        some.map(|it| {
-            (
-                it.id.clone(),
-                is_wanted(catalog, &it.id).then(|| rows::customer(catalog, it)),
-            )
-        })
-        .collect()
+        let some: Vec<_> = match &ids {
+            Some(ids) => ids
+                .iter()
+                .filter(|id| Some(*id) > after)
+                .filter_map(|id| catalog.customer(id.as_str()))
+                .take(SLICE_ROWS)
+                .collect(),
+            None => catalog.customers_after(after).take(SLICE_ROWS).collect(),
+        };
+        some.into_iter()
+            .map(|it| {
+                (
+                    it.id.clone(),
+                    is_wanted(catalog, &it.id).then(|| rows::customer(catalog, it)),
+                )
+            })
+            .collect()
     };
     let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await);
     Ok(Json(CustomerPage {
@@ -114,12 +128,16 @@ async fn licenses(
     let customer = query.customer()?;
     let read = |ledger: &Ledger, after: Option<&Name>| {
         let catalog = ledger.catalog();
-        let some = catalog.licenses_after(after).take(SLICE_ROWS);
-        some.map(|it| {
-            let is_wanted = customer.as_ref().is_none_or(|id| it.customer == *id);
-            (it.id.clone(), is_wanted.then(|| rows::license(catalog, it)))
-        })
-        .collect()
+        let some: Vec<_> = match few_licenses_of(catalog, customer.as_ref()) {
+            Some(few) => few.into_iter().filter(|it| Some(&it.id) > after).collect(),
+            None => catalog.licenses_after(after).take(SLICE_ROWS).collect(),
+        };
+        some.into_iter()
+            .map(|it| {
+                let is_wanted = customer.as_ref().is_none_or(|id| it.customer == *id);
+                (it.id.clone(), is_wanted.then(|| rows::license(catalog, it)))
+            })
+            .collect()
     };
     let (rows, next) = rows_and_cursor(page(&state, query.limit()?, query.after()?, read).await);
     Ok(Json(LicensePage {
@@ -298,14 +316,22 @@ async fn of_keys<T>(
     };
     let read = |ledger: &Ledger, after: Option<&Name>| {
         let catalog = ledger.catalog();
-        let some = catalog.keys_after(after).take(SLICE_ROWS);
-        some.map(|key| {
-            (
-                key.id.clone(),
-                is_wanted(catalog, key).then(|| row(ledger, key)).flatten(),
-            )
-        })
-        .collect()
+        let keys_of = |license| catalog.keys_of(license, after).take(SLICE_ROWS);
+        let mut some: Vec<_> = match (&license, few_licenses_of(catalog, customer.as_ref())) {
+            (Some(license), _) => keys_of(license).collect(),
+            (None, Some(few)) => few.into_iter().flat_map(|it| keys_of(&it.id)).collect(),
+            (None, None) => catalog.keys_after(after).take(SLICE_ROWS).collect(),
+        };
+        some.sort_by_key(|key| &key.id);
+        some.into_iter()
+            .take(SLICE_ROWS)
+            .map(|key| {
+                (
+                    key.id.clone(),
+                    is_wanted(catalog, key).then(|| row(ledger, key)).flatten(),
+                )
+            })
+            .collect()
     };
     Ok(rows_and_cursor(
         page(state, query.limit()?, query.after()?, read).await,

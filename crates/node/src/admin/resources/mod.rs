@@ -7,7 +7,7 @@ mod handlers;
 mod list;
 mod new_key;
 mod resource;
-mod rows;
+pub(super) mod rows;
 mod signup;
 mod write;
 
@@ -21,5 +21,5 @@ pub(super) fn routes() -> Routes {
     let sign_up = Routes::new().routes(routes!(signup::sign_up));
     handlers::routes()
         .merge(only(roles::READING, list::routes()))
-        .merge(only(roles::CATALOG, sign_up))
+        .merge(only(roles::CUSTOMERS, sign_up))
 }

@@ -117,7 +117,7 @@ fn key_of_caller<'a>(
     }
 }
 
-pub(super) fn customer(catalog: &Catalog, customer: &Customer) -> api::Customer {
+pub(in crate::admin) fn customer(catalog: &Catalog, customer: &Customer) -> api::Customer {
     let Labels { name, metadata } = catalog.customer_labels(&customer.id).clone();
     api::Customer {
         name,
@@ -126,7 +126,7 @@ pub(super) fn customer(catalog: &Catalog, customer: &Customer) -> api::Customer 
     }
 }
 
-pub(super) fn license(catalog: &Catalog, license: &License) -> api::License {
+pub(in crate::admin) fn license(catalog: &Catalog, license: &License) -> api::License {
     let LicenseRecord {
         terms,
         past_due_since,
@@ -161,7 +161,7 @@ fn defined_plan(catalog: &Catalog, stored: &Plan) -> api::Plan {
     }
 }
 
-pub(super) fn key(ledger: &Ledger, key: &Key) -> api::Key {
+pub(in crate::admin) fn key(ledger: &Ledger, key: &Key) -> api::Key {
     let catalog = ledger.catalog();
     let Key {
         id,

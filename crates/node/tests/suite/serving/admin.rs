@@ -304,7 +304,7 @@ async fn a_role_may_do_what_its_routes_allow() {
     }
     let ask = cluster.ask(1, "viewer", "POST", "/admin/v1/keys", &[], None);
     let words = ask.await.1["detail"].as_str().unwrap().to_owned();
-    let expected = "this needs a certificate of role operator or admin; found tollgate://loop/viewer/viewer, of role viewer";
+    let expected = "this needs the role operator or support or admin; found tollgate://loop/viewer/viewer, of role viewer";
     assert_eq!(words, expected);
     let (status, problem) = cluster
         .ask(1, "e1", "GET", "/admin/v1/status", &[], None)

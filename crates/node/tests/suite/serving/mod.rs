@@ -232,7 +232,7 @@ async fn a_raised_limit_lifts_a_refusal_and_a_revoked_key_is_refused() {
     assert_eq!(status, 200);
     edge.pushed().await;
     let answer = edge.resolve(&key, &secret, 2, 1).await;
-    assert_eq!(answer.outcome, ResolveOutcome::Revoked);
+    assert_eq!(answer.outcome.end(), ResolveOutcome::Revoked.end());
     let answer = edge
         .resolve(&key, "another secret altogether 123456", 2, 1)
         .await;

@@ -45,7 +45,7 @@ pub struct NewTokenArgs {
     #[arg(long)]
     pub name: String,
     /// The role of the new token.
-    #[arg(long, value_parser = ["admin", "operator", "billing", "viewer"])]
+    #[arg(long, value_parser = ["admin", "operator", "billing", "support", "viewer"])]
     pub role: String,
     /// How long the token is valid, up to 366d.
     #[arg(long, default_value = "30d", value_name = "DURATION", value_parser = tollgate_core::base::duration::parse)]

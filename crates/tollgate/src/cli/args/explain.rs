@@ -1,5 +1,6 @@
 //! Options of `explain`.
 
+use super::ConnectionArgs;
 use crate::cli::host::HostPort;
 use clap::Args;
 use std::net::IpAddr;
@@ -13,6 +14,13 @@ pub struct Explain {
     /// process list. Without it, the request has no credential.
     #[arg(long, value_name = "FILE")]
     pub credential_file: Option<PathBuf>,
+    /// A license to ask about through the admin API, in place of a credential. Its recent refusals are
+    /// shown too.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["credential_file", "edge", "key"])]
+    pub license: Option<String>,
+    /// The same for a key, by its public id.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["credential_file", "edge"])]
+    pub key: Option<String>,
     /// The request's method.
     #[arg(long, default_value = "GET", value_parser = method)]
     pub method: String,
@@ -41,6 +49,9 @@ pub struct Explain {
     /// A feature to require in addition to the route's.
     #[arg(long)]
     pub feature: Option<String>,
+    /// How to reach the admin API, for --license and --key.
+    #[command(flatten)]
+    pub admin: ConnectionArgs,
 }
 
 fn method(text: &str) -> Result<String, &'static str> {

@@ -4,7 +4,8 @@ use super::parse_toml;
 use toml::Table;
 
 /// The sections of an edge's file. Everything else belongs to the node.
-pub(crate) const EDGE_SECTIONS: &[&str] = &["edge", "http", "grpc", "proxy", "oauth"];
+pub(crate) const EDGE_SECTIONS: &[&str] =
+    &["edge", "http", "grpc", "proxy", "oauth", "decision_log"];
 
 /// The settings of a file, by the part that they configure.
 pub(crate) struct CombinedFile {

@@ -11,6 +11,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use tollgate_core::base::ids::Boot;
 use tollgate_edge::EdgeConfig;
+use tollgate_node::config::{PortalSection, ServerConfig};
 use tollgate_node::server::{Server, ServerError};
 use tollgate_node::storage::StoreError;
 use tollgate_ports::Ports;
@@ -47,6 +48,7 @@ impl DevNode {
         dir: &Path,
         admin_listen: Option<SocketAddr>,
         edge_ports: &[u16],
+        portal: PortalSection,
     ) -> Result<(Self, Server), Failure> {
         let dir = create(dir).map_err(|error| {
             Failure::failed(format!(
@@ -82,14 +84,15 @@ impl DevNode {
             "cluster": CLUSTER,
             "node": 1,
             "data_dir": text(&dir.join("node"))?,
-            "listen": { "quic": quic, "admin": admin_listen },
+            "listen": { "quic": quic, "admin": admin_listen, "portal": SocketAddr::new(admin_listen.ip(), 0) },
             "admin": { "plain_http_on_loopback": true },
             "member": [{ "node": 1, "quic": quic }],
             "tls": tls_files(&tls, "node-1")?,
             "pepper": { "file": text(&tls.join(certs::PEPPER))? },
             "delivery": { "allow_networks": ["127.0.0.0/8", "::1"] },
         });
-        let started = Server::start(serde_json::from_value(config).map_err(Failure::failed)?).await;
+        let config = serde_json::from_value(config).map_err(Failure::failed)?;
+        let started = Server::start(ServerConfig { portal, ..config }).await;
         let failure = |error| match error {
             ServerError::Store(StoreError::InUse { .. }) => Failure::failed(format!(
                 "another `tollgate dev` is using {}. Stop it, or choose another directory with --data",

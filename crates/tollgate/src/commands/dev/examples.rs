@@ -29,6 +29,7 @@ pub(super) async fn text(
         credential,
         license,
         plan,
+        ..
     }) = key
     else {
         return "The catalog has no active license, so there is no key yet.".to_owned();

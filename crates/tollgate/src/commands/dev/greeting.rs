@@ -8,8 +8,10 @@ use super::key::{self, Key};
 use crate::cli::output::{OutputFormat, say, warn};
 use crate::commands::init;
 use serde::Serialize;
+use serde_json::json;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
+use tollgate_api::support::PortalLink;
 use tollgate_edge::Edge;
 use tollgate_gateway::Gateway;
 
@@ -22,6 +24,8 @@ pub(super) struct Greeting {
     admin: SocketAddr,
     /// The link that opens the console, with a token.
     console: Option<String>,
+    /// A link that opens the portal once, for the key's customer.
+    portal: Option<String>,
     /// A command that signs up a customer. `None` while there is no key, whose plan it uses.
     signup: Option<String>,
     /// `None` for the sample API.
@@ -65,6 +69,7 @@ impl Greeting {
             grpc: reachable(gateway.grpc_addr().unwrap_or(http)),
             admin,
             console: token.as_ref().map(link),
+            portal: None,
             signup: None,
             upstream,
             catalog: args.catalog.as_ref().map(|path| path.display().to_string()),
@@ -92,17 +97,37 @@ impl Greeting {
             None => "the sample; `tollgate init` writes it to a file that you can edit".to_owned(),
         };
         let console = self.console.as_deref().unwrap_or("no link");
+        let portal = self
+            .portal
+            .as_deref()
+            .unwrap_or("no link; the console makes one for each customer");
         format!(
             "Tollgate is guarding {upstream} at http://{proxy}\n\n  \
              catalog    {catalog}\n  \
              data       {data}\n  \
              console    {console}\n  \
+             portal     {portal}\n  \
              gateways   http://{http}/v1/auth, or {grpc} for Envoy\n\n\
              {}\n\n\
              Other commands find this process when you run them in this directory. Try `tollgate usage`.\n\
              Press Ctrl-C to stop.",
             self.examples
         )
+    }
+
+    /// Creates the link to the portal. `dev` also works without it, so a failure is only a warning.
+    pub(super) async fn link_to_portal(&mut self, node: &DevNode) {
+        let Some(key) = &self.key else { return };
+        let body =
+            json!({ "customer": key.customer, "reason": "the link that tollgate dev prints" });
+        match node
+            .admin()
+            .post::<PortalLink>("/admin/v1/portal-sessions", &[], &body)
+            .await
+        {
+            Ok(link) => self.portal = Some(link.url),
+            Err(failure) => warn(format!("there is no link to the portal: {failure}")),
+        }
     }
 
     /// Prints a key if the catalog had no active license until now.

@@ -17,6 +17,7 @@ use tollgate_edge::{Edge, Request};
 #[derive(Serialize)]
 pub(super) struct Key {
     pub(super) credential: String,
+    pub(super) customer: String,
     pub(super) license: String,
     pub(super) plan: String,
 }
@@ -72,6 +73,7 @@ async fn describe(edge: &Edge, credential: &str) -> Option<Key> {
     let decision = edge.on(&Request::new(credential)).entitlements().await;
     Some(Key {
         credential: credential.to_owned(),
+        customer: decision.customer()?.to_string(),
         license: decision.license()?.to_string(),
         plan: decision.plan()?.to_string(),
     })

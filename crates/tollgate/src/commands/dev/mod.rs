@@ -45,7 +45,8 @@ pub struct Dev {
     #[arg(long, value_name = "URL")]
     #[allow(rustdoc::bare_urls, reason = "this is a help text")]
     pub upstream: Option<String>,
-    /// A file with any settings of an edge. Flags win over it, and `dev` connects the edge to its own node.
+    /// A file with any settings of an edge, and the `portal` section of a node. Flags win over it, and `dev`
+    /// connects the edge to its own node.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Where the edge's HTTP API listens, for applications and for gateways that use forward auth. The default
@@ -101,7 +102,13 @@ pub async fn run(format: OutputFormat, args: &Dev) -> Result<(), Failure> {
     let terminated = supervisor::terminated()?;
     let settings = Settings::read(args).await?;
     let catalog = Catalog::read(args.catalog.as_deref(), &args.data)?;
-    let (node, server) = DevNode::start(&args.data, args.admin_listen, &settings.ports()).await?;
+    let (node, server) = DevNode::start(
+        &args.data,
+        args.admin_listen,
+        &settings.ports(),
+        settings.portal,
+    )
+    .await?;
     node.raise_cluster_version().await?;
     node.write_app_config()?;
     let mut edge = EdgeSettings::from(node.edge_config(&settings.edge)?);
@@ -141,6 +148,7 @@ async fn greet(
     let token = console::token(&node).await;
     let mut greeting = Greeting::new(args, gateway, &node, upstream, key, token);
     greeting.find_examples(&edge, &catalog).await;
+    greeting.link_to_portal(&node).await;
     let announced = Running::of(&node, gateway.http_addr()).announce();
     show(format, &greeting, Greeting::text)?;
     Ok(async move {

@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use tollgate_edge::EdgeConfig;
 use tollgate_gateway::{GatewayConfig, UpstreamUrl};
+use tollgate_node::config::PortalSection;
 use toml::{Table, Value};
 
 /// The settings of `[edge]` that tie an edge to its cluster. `dev` always uses its own.
@@ -17,6 +18,8 @@ pub(super) struct Settings {
     /// The settings in [`CONNECTION`] are placeholders until the node has started.
     pub(super) edge: EdgeConfig,
     pub(super) gateway: GatewayConfig,
+    /// The one section of a node's file that `dev` takes.
+    pub(super) portal: PortalSection,
     /// `None` for the sample API.
     pub(super) upstream: Option<String>,
 }
@@ -58,10 +61,16 @@ impl Settings {
         }
         replace_connection(section(&mut table, "edge").map_err(|error| wrong(&error))?)?;
 
+        let portal = table.remove("portal").map(Value::try_into).transpose();
+        let mut portal: PortalSection = portal
+            .map_err(|error| wrong(&format!("`portal`: {error}")))?
+            .unwrap_or_default();
         let mut file: EdgeFile = serde_path_to_error::deserialize(table)
             .map_err(|error| wrong(&format!("`{}`: {}", error.path(), error.inner().message())))?;
         let base = path.and_then(Path::parent).unwrap_or(Path::new(""));
         file.prepare(base).map_err(|error| wrong(&error))?;
+        // Links must lead to this process, also with a production file.
+        (portal.url, portal.logo) = (None, portal.logo.map(|logo| base.join(logo)));
         let mut gateway = file.gateway();
         if let Some(file) = &args.oauth_config {
             gateway.oauth = edge::load_oauth(file)?;
@@ -71,6 +80,7 @@ impl Settings {
             edge: file.edge.config,
             upstream: proxy.map(|proxy| proxy.upstream.to_string()),
             gateway,
+            portal,
         })
     }
 

@@ -53,6 +53,8 @@ pub(super) fn of_change(change: &Change) -> ResourceKinds {
         Change::Access(change) => match change.0 {
             AccessChange::CreateToken(_) => Some(Kind::Tokens),
             AccessChange::SetPolicy(_) => Some(Kind::Policy),
+            // The portal makes no new secrets while keys need approval.
+            AccessChange::Portal(..) => None,
             AccessChange::RevokeToken { .. }
             | AccessChange::RevokeCertificate { .. }
             | AccessChange::AdoptEdges

@@ -1,5 +1,5 @@
 //! Who may administer the cluster: admin tokens, revoked certificates, four-eyes approval, and who
-//! has used the API.
+//! has used the API. The sessions of the customer portal are kept here too.
 //!
 //! The node authenticates callers and checks their role against the route. The rules that depend on
 //! replicated state are enforced here, so that a node with an old replica cannot bypass them.
@@ -10,6 +10,7 @@ mod certificates;
 mod effects;
 mod kinds;
 mod policy;
+mod portal;
 mod preview;
 mod records;
 mod requests;
@@ -18,7 +19,7 @@ mod tokens;
 pub use api_use::API_USES_MAX;
 pub use records::{
     AccessKey, AccessRecord, ApiUse, ChangeRequest, Decision, Difference, Outcome, Policy,
-    Revocation, Token,
+    PortalSession, Revocation, Token,
 };
 pub(crate) use records::{AccessTable, table};
 pub use requests::{
@@ -96,6 +97,9 @@ pub(super) fn apply(
                 done(ledger, 1)
             }
         },
+        AccessChange::Portal(id, change) => {
+            portal::apply(ledger, command, id, change).unwrap_or_else(identity)
+        }
         AccessChange::SetPolicy(kinds) => policy::set(ledger, command, kinds),
         AccessChange::Approve {
             request,

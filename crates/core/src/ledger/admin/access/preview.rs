@@ -237,6 +237,7 @@ fn access(ledger: &AdminLayer, command: &AdminCommand, change: &AccessChange) ->
         | AccessChange::RevokeToken { .. }
         | AccessChange::RevokeCertificate { .. }
         | AccessChange::AdoptEdges
+        | AccessChange::Portal(..)
         | AccessChange::NoteUse { .. }
         | AccessChange::NoteBackup { .. }
         | AccessChange::Approve { .. }

@@ -1,5 +1,5 @@
-//! The stored records of tokens, approvals, revoked certificates and who has used the admin API.
-//! They share one table.
+//! The stored records of tokens, approvals, revoked certificates, portal sessions and who has used
+//! the admin API. They share one table.
 
 use crate::base::ids::Revision;
 use crate::base::table::Table;
@@ -9,6 +9,7 @@ use crate::model::account::Name;
 use crate::protocol::access::{AdminRole, CertificateHolder, ResourceKinds};
 use crate::protocol::admin::{Change, Item};
 use crate::protocol::audit::Action;
+use crate::protocol::portal::{PortalGrant, PortalSecret};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -37,6 +38,8 @@ pub enum AccessKey {
     Difference(u64, u32),
     /// A revoked certificate, by its serial number.
     Revocation(Name),
+    /// A session of the customer portal, by its id. Ids sort by the time of their creation.
+    Portal(Name),
 }
 
 /// A record of access control. Add new variants only at the end.
@@ -58,6 +61,25 @@ pub enum AccessRecord {
     Difference(Tagged<Difference>),
     /// See [`AccessKey::Revocation`].
     Revocation(Tagged<Revocation>),
+    /// See [`AccessKey::Portal`].
+    Portal(Box<Tagged<PortalSession>>),
+}
+
+/// A customer's visit to the portal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortalSession {
+    /// What it may do.
+    pub grant: PortalGrant,
+    /// The principal that created its link.
+    pub creator: Name,
+    /// True once its link was used.
+    pub is_open: bool,
+    /// The secret of its link, and once that was used, of the browser that used it.
+    pub secret: PortalSecret,
+    /// When that secret stops working.
+    pub expires: LedgerTime,
+    /// How many keys it has created or rotated.
+    pub new_secrets: u32,
 }
 
 /// The revocation of a certificate.

@@ -5,12 +5,14 @@ import { find, h, render } from './lib/dom.js';
 import * as session from './lib/session.js';
 import { approvalsPage } from './pages/approvals.js';
 import { auditPage } from './pages/audit.js';
+import { billingPage } from './pages/billing.js';
 import { clusterPage } from './pages/cluster.js';
 import { customerPage, customersPage } from './pages/customers.js';
 import { keysPage } from './pages/keys.js';
 import { licensePage } from './pages/license.js';
 import { overviewPage } from './pages/overview.js';
 import { plansPage, routesPage } from './pages/plans.js';
+import { forgetSearch, searchBar, searchPage } from './pages/search.js';
 import { signInView } from './pages/sign-in.js';
 import { empty, notice, pageHeader } from './ui/parts.js';
 import { PENDING_SHOWN_MAX, applyTheme, shell } from './ui/shell.js';
@@ -19,6 +21,9 @@ import { PENDING_SHOWN_MAX, applyTheme, shell } from './ui/shell.js';
 /** @import { Page } from './lib/types.js' */
 
 const REFRESH_MS = 5000;
+const REFRESH_MS_MAX = 60_000;
+/** A page that is slow to load, such as a ranking of very many licenses, rests this many times as long. */
+const REST_FACTOR = 20;
 
 /**
  * The pages by the form of their address, each with the sidebar entry that it belongs to.
@@ -30,6 +35,8 @@ const PAGES = new Map([
   ['customers/*', ['customers', customerPage]],
   ['licenses/*', ['customers', licensePage]],
   ['keys', ['keys', keysPage]],
+  ['billing', ['billing', billingPage]],
+  ['search', ['search', searchPage]],
   ['plans', ['plans', plansPage]],
   ['routes', ['routes', routesPage]],
   ['approvals', ['approvals', approvalsPage]],
@@ -57,6 +64,7 @@ function draw() {
   if (page === null || me === null) return;
   const { key, section, content, failure } = page;
   render(find('#app'), shell({ me, section, pending, isLive: !failure, redraw: refresh, signOut: () => showSignIn() },
+    searchBar(refresh),
     failure && h('div', { role: 'alert' }, notice('bad', failure, content ? '\nThis page shows older data until the next attempt succeeds.' : '')),
     h('div.page', { key }, content ?? (!failure && empty('Loading…')))));
   document.title = [document.querySelector('h1')?.textContent, 'Tollgate'].filter(Boolean).join(' · ');
@@ -66,6 +74,7 @@ async function refresh() {
   clearTimeout(timer);
   const [shown, turn] = [page, (newest += 1)];
   if (shown === null) return;
+  const began = performance.now();
   const [content, changes] = await Promise.allSettled([
     shown.load(),
     list('/changes', 'changes', { status: 'pending' }, PENDING_SHOWN_MAX + 1),
@@ -82,7 +91,8 @@ async function refresh() {
     shown.failure = describe(content.reason);
     if (!(content.reason instanceof ApiError)) reportError(content.reason);
   }
-  timer = window.setTimeout(() => document.hidden || refresh(), REFRESH_MS);
+  const rest = Math.min(Math.max((performance.now() - began) * REST_FACTOR, REFRESH_MS), REFRESH_MS_MAX);
+  timer = window.setTimeout(() => document.hidden || refresh(), rest);
   const focused = document.activeElement;
   draw();
   const hasLostFocus = focused !== null && !focused.isConnected;
@@ -97,9 +107,11 @@ function navigate() {
   const [section, open] = PAGES.get(id ? `${name}/*` : name || 'overview') ?? ['', missingPage];
   // This decodes the id without throwing on a broken escape sequence.
   const decoded = new URLSearchParams(`id=${(id ?? '').replaceAll('+', '%2B')}`).get('id') ?? '';
+  if (section !== 'search') forgetSearch();
   page = { key: location.hash, section, load: open(refresh, decoded) };
   draw();
-  focusedAtOpening = document.activeElement;
+  // The search keeps the focus, because the user may still be typing.
+  focusedAtOpening = section === 'search' ? null : document.activeElement;
   window.scrollTo(0, 0);
   refresh();
 }
@@ -107,6 +119,7 @@ function navigate() {
 /** @param {string} [message] */
 function showSignIn(message) {
   page = null;
+  forgetSearch();
   session.signOut();
   document.title = 'Sign in · Tollgate';
   render(find('#app'), signInView(signIn, message));

@@ -1,5 +1,8 @@
-// The client of the admin API.
+// The client of the admin API, or of the portal's API if the portal has loaded this file.
 
+export const IS_PORTAL = new URL(import.meta.url).pathname.startsWith('/portal/');
+const BASE = IS_PORTAL ? '/portal/v1' : '/admin/v1';
+const SERVER = IS_PORTAL ? 'server' : 'node';
 const TOKEN_ITEM = 'tollgate.token';
 /** A little longer than a node may take to answer. */
 const TIMEOUT_MS = 25_000;
@@ -42,7 +45,7 @@ async function request(method, path, headers, body) {
   const token = sessionStorage.getItem(TOKEN_ITEM);
   let response, text;
   try {
-    response = await fetch(`/admin/v1${path}`, {
+    response = await fetch(BASE + path, {
       method,
       body,
       headers: token === null ? headers : { ...headers, Authorization: `Bearer ${token}` },
@@ -51,15 +54,17 @@ async function request(method, path, headers, body) {
     });
     text = await response.text();
   } catch {
-    throw new ApiError(0, 'The node did not answer.');
+    throw new ApiError(0, `The ${SERVER} did not answer.`);
   }
   let answer;
   try {
     answer = JSON.parse(text);
   } catch {
-    throw new ApiError(response.status, `The node answered with status ${response.status} and no JSON.`);
+    throw new ApiError(response.status, `The ${SERVER} answered with status ${response.status} and no JSON.`);
   }
   if (response.ok) return { status: response.status, body: answer };
+  // The titles of problems are written for the callers of an API, and not for customers.
+  if (IS_PORTAL) throw new ApiError(response.status, `${String(answer.detail).replace(/^./, (first) => first.toUpperCase())}.`);
   const problems = answer.problems?.length > 1 ? answer.problems : [];
   throw new ApiError(response.status, [`${answer.title}: ${answer.detail}`, ...problems].join('\n'));
 }
@@ -92,18 +97,46 @@ export async function get(resource, query = {}) {
  * @param {string} field The field of the response that holds the rows.
  * @param {Query} [query]
  * @param {number} [limit]
- * @returns {Promise<{ rows: any[], next: string | number | null }>}
+ * @returns {Promise<{ rows: any[], next: string | number | null, total?: number }>}
  */
 export async function list(resource, field, query = {}, limit = PAGE_MAX * REQUESTS_MAX) {
   const rows = [];
+  let total;
   let next = /** @type {string | number | null} */ (query.after ?? null);
   for (let count = 0; count < REQUESTS_MAX && rows.length < limit; count += 1) {
     const page = await get(resource, { ...query, after: next, limit: Math.min(limit - rows.length, PAGE_MAX) });
     rows.push(...page[field]);
-    next = page.next ?? null;
+    [next, total] = [page.next ?? null, page.total];
     if (next === null) break;
   }
-  return { rows, next };
+  return { rows, next, total };
+}
+
+/**
+ * Sends a request that needs no reason and no idempotency key.
+ * @param {string} resource
+ * @param {object} [body]
+ * @returns {Promise<any>}
+ */
+export async function post(resource, body = {}) {
+  return (await request('POST', resource, { 'Content-Type': 'application/json' }, JSON.stringify(body))).body;
+}
+
+/**
+ * Reads every row of a listing, however long it is.
+ * @param {string} resource
+ * @param {string} field
+ * @param {Query} query
+ */
+export async function listAll(resource, field, query) {
+  const parts = [];
+  let after = null;
+  do {
+    const { rows, next } = await list(resource, field, { ...query, after });
+    parts.push(rows);
+    after = next;
+  } while (after !== null);
+  return parts.flat();
 }
 
 /**

@@ -4,6 +4,8 @@ export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 export const DAY_MS = 24 * HOUR_MS;
 
+/** How far the server's clock may be ahead before a time is taken to be in the future. */
+const CLOCK_SKEW_MS = 5000;
 const LOCALE = 'en-US';
 const EXACT = new Intl.NumberFormat(LOCALE, { maximumFractionDigits: 1 });
 const COMPACT = new Intl.NumberFormat(LOCALE, { notation: 'compact', maximumSignificantDigits: 3 });
@@ -60,6 +62,9 @@ export const date = (ms, timeZone) => formatTime(ms, { dateStyle: 'medium', time
 export const clock = (ms, timeZone) => formatTime(ms, { hour: '2-digit', minute: '2-digit', timeZone });
 
 /** @type {(ms: number, timeZone?: string) => string} */
+export const clockWithSeconds = (ms, timeZone) => formatTime(ms, { timeStyle: 'medium', timeZone });
+
+/** @type {(ms: number, timeZone?: string) => string} */
 export const dateTime = (ms, timeZone) => formatTime(ms, { dateStyle: 'medium', timeStyle: 'medium', timeZone });
 
 /**
@@ -68,7 +73,7 @@ export const dateTime = (ms, timeZone) => formatTime(ms, { dateStyle: 'medium', 
  */
 export function relative(ms) {
   const distance = ms - Date.now();
-  if (Math.abs(distance) < MINUTE_MS) return 'just now';
+  if (Math.abs(distance) < MINUTE_MS) return distance > CLOCK_SKEW_MS ? 'within a minute' : 'just now';
   if (Math.abs(distance) < HOUR_MS) return RELATIVE.format(Math.trunc(distance / MINUTE_MS), 'minute');
   if (Math.abs(distance) < DAY_MS) return RELATIVE.format(Math.round(distance / HOUR_MS), 'hour');
   if (Math.abs(distance) < 30 * DAY_MS) return RELATIVE.format(Math.round(distance / DAY_MS), 'day');

@@ -14,6 +14,7 @@ import { windowAt } from './calendar.js';
  * @property {Span | null} span The current window, or `null` if the quota never resets.
  * @property {number} used
  * @property {number} capacity The quota together with the credits that extend it.
+ * @property {number} credits The part of the capacity that credits give.
  * @property {number} overage
  */
 
@@ -100,6 +101,7 @@ export async function readQuotas(customer, license, plan, now) {
       // An account knows its own bounds, which differ from the stated calendar's while that has not begun.
       const account = accounts.findLast((row) =>
         row.account.startsWith(prefix) && (row.end_ms === null || (startOf(row) <= now && now < row.end_ms)));
+      const capacity = account ? Math.max(account.limit ?? 0, account.included + account.credits + account.remaining) : quota.units;
       return {
         limit,
         quota,
@@ -107,7 +109,8 @@ export async function readQuotas(customer, license, plan, now) {
         span: account?.end_ms ? { start: startOf(account), end: account.end_ms } : span,
         used: account?.settled ?? 0,
         overage: account?.overage ?? 0,
-        capacity: account ? Math.max(account.limit ?? 0, account.included + account.credits + account.remaining) : quota.units,
+        capacity,
+        credits: capacity - (account?.limit ?? capacity),
       };
     });
   }));

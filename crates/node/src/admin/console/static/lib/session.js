@@ -5,8 +5,9 @@ import { get, setToken } from './api.js';
 /** @import { Me } from './types.js' */
 
 const ROLES = {
-  keys: ['operator', 'admin'],
-  catalog: ['admin'],
+  keys: ['operator', 'support', 'admin'],
+  customers: ['support', 'admin'],
+  credits: ['billing', 'admin'],
 };
 
 /** Stops a tab from signing in again with the browser's certificate after the user has signed out. */

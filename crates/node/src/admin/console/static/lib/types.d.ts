@@ -18,7 +18,9 @@ export interface License {
   version: number | null;
   status: string;
   calendar: StatedCalendar;
-  terms: { expires?: number; overrides?: Record<string, { amount: Amount; until?: number }> };
+  terms: { expires?: number; seats?: number; overrides?: Record<string, { amount: Amount; until?: number }> };
+  scheduled?: { at: number; plan: string | null; seats: number | null; unset_seats: boolean };
+  warnings?: string[];
 }
 
 export interface Rate { rate: number; burst: number }
@@ -61,12 +63,68 @@ export interface Key {
   kind: string;
   name: string | null;
   license: string;
+  customer?: string | null;
   environment: string;
-  revoked: boolean;
+  revoked?: boolean;
   suspended: boolean;
-  removed: boolean;
+  removed?: boolean;
   last_used_ms: number | null;
   terms: { scopes?: string[]; expires?: number };
+}
+
+export interface EntitledLimit {
+  name: string;
+  kind: string;
+  meter: string;
+  per: string;
+  limit: number;
+  rate_per_hour: number | null;
+  used: number | null;
+  remaining: number | null;
+  reset_ms: number | null;
+  routes: string[];
+  overage: string;
+  overage_cap: number | null;
+  shadow: boolean;
+}
+
+export interface Entitlements { refused: string | null; seats: { limit: number; in_use: number } | null; limits: EntitledLimit[] }
+
+export interface Refusal {
+  time_ms: number;
+  first_ms: number;
+  count: number;
+  key: string;
+  route: string | null;
+  reason: string;
+  limit: string | null;
+  address: string | null;
+}
+
+export interface Summary { customer: string; name: string | null; license: License | null; units: number; quota: EntitledLimit | null }
+
+export interface Credit {
+  id: number;
+  meter: string;
+  units: number;
+  spent: number;
+  voided: number;
+  added_at_ms: number;
+  expires_at_ms: number | null;
+  expired: boolean;
+}
+
+export interface Seat { user: string; environment: string; assigned: boolean; since_ms: number; in_use: number }
+
+/** The customer of a portal session. */
+export interface Visitor {
+  customer: string;
+  name: string | null;
+  allow: string[];
+  return_url: string | null;
+  max_keys: number;
+  makes_secrets: boolean;
+  licenses: Pick<License, 'id' | 'plan' | 'status' | 'terms'>[];
 }
 
 export interface Account {
@@ -85,6 +143,7 @@ export interface UsageSeries { meters: { meter: string; points: { time_ms: numbe
 export interface UsageParts { meter: string; units: number; included: number; credits: number; grace: number; overage: number }
 
 export interface Statement {
+  customer: string;
   license: string;
   period: string;
   start_ms: number;

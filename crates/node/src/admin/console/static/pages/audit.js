@@ -6,10 +6,13 @@ import * as format from '../lib/format.js';
 import { openDialog } from '../ui/dialog.js';
 import { diff } from '../ui/diff.js';
 import { PAGE_ROWS, pageButtons } from '../ui/pager.js';
-import { badge, button, code, empty, facts, muted, pageHeader, table } from '../ui/parts.js';
+import { badge, button, code, empty, facts, muted, pageHeader, searchBox, table } from '../ui/parts.js';
 
 /** @import { AuditEntry, Page } from '../lib/types.js' */
 /** @import { Tone } from '../ui/parts.js' */
+
+/** How many entries the filter looks through for one page. */
+const FILTERED_AT_ONCE = 2000;
 
 /** @type {Record<string, Tone | undefined>} */
 const TONES = { create: 'good', update: 'info', rotate: 'info', revoke: 'bad', remove: 'bad', write_off: 'warn' };
@@ -30,23 +33,44 @@ export async function readAudit(last, count) {
   return { entries: rows.reverse(), newest };
 }
 
+/**
+ * Reads one page of the entries that contain `text`, from number `top` down to number `last`.
+ * @param {number | null} top
+ * @param {string} text
+ */
+async function readMatches(top, text) {
+  const { entries: read, newest } = await readAudit(top, text ? FILTERED_AT_ONCE : PAGE_ROWS);
+  const entries = read
+    .filter((entry) => [entry.principal, format.label(entry.action), entry.resource, entry.reason].join(' ').toLowerCase().includes(text))
+    .slice(0, PAGE_ROWS);
+  return { entries, newest, first: read.at(0)?.seq ?? 0, last: (entries.length < PAGE_ROWS ? read : entries).at(-1)?.seq ?? 0 };
+}
+
 /** @type {Page} */
 export function auditPage(refresh) {
   /**
-   * The number of the entry at the top, or `null` to follow the newest.
-   * @type {number | null}
+   * The number of the top entry of each page after the first, up to the current one.
+   * @type {number[]}
    */
-  let top = null;
+  let tops = [];
+  let text = '';
+  /** @param {number[]} chosen */
+  const show = (chosen) => () => {
+    tops = chosen;
+    refresh();
+  };
+  const filter = searchBox('Filter the entries', (typed) => {
+    [text, tops] = [typed.toLowerCase(), []];
+    refresh();
+  });
   return async () => {
-    const { entries, newest } = await readAudit(top, PAGE_ROWS);
-    const [first, last] = [entries.at(0)?.seq ?? 0, entries.at(-1)?.seq ?? 0];
-    /** @param {number} entry */
-    const show = (entry) => () => {
-      top = entry >= newest ? null : entry;
-      refresh();
-    };
+    const { entries, newest, first, last } = await readMatches(tops.at(-1) ?? null, text);
     return [
-      pageHeader({ title: 'Audit log', about: ['Who changed what, and why. ', code('tollgate audit verify'), ' checks its hash chain.'] }),
+      pageHeader({
+        title: 'Audit log',
+        about: ['Who changed what, and why. ', code('tollgate audit verify'), ' checks its hash chain.'],
+        actions: filter,
+      }),
       h('section.card', {},
         table(entries, (entry) => entry.seq, [
           { title: 'Entry', cell: (entry) => muted(entry.seq) },
@@ -60,11 +84,11 @@ export function auditPage(refresh) {
             class: 'controls',
             cell: (entry) => button('Details', () => showEntry(entry), { class: 'small', 'aria-label': `Details of entry ${entry.seq}` }),
           },
-        ], empty('Nothing has been changed yet')),
+        ], empty(text ? 'None of these entries matches' : 'Nothing has been changed yet')),
         pageButtons(
           `Entries ${format.number(last)} to ${format.number(first)} of ${format.number(newest)}`,
-          top !== null && show(first + PAGE_ROWS),
-          last > 1 && show(last - 1),
+          tops.length > 0 && show(tops.slice(0, -1)),
+          last > 1 && show([...tops, last - 1]),
           ['Newer', 'Older'])),
     ];
   };

@@ -2,62 +2,55 @@
 
 import { describe, get, path } from '../lib/api.js';
 import { h } from '../lib/dom.js';
+import * as format from '../lib/format.js';
+import { namesOf } from '../lib/names.js';
 import { calendarOf, planOf, readQuotas } from '../lib/quotas.js';
 import { may } from '../lib/session.js';
-import { askForChange, field, showSecret, toast } from '../ui/dialog.js';
+import { askForChange, field, openDialog, secretBox, showSecret, toast } from '../ui/dialog.js';
+import { usageBar, usageOf } from '../ui/limits.js';
 import { Pager } from '../ui/pager.js';
-import { addButton, card, code, customerLink, empty, facts, licenseLink, muted, pageHeader, searchBox, table, twoLines } from '../ui/parts.js';
-import { keyTable } from './keys.js';
-import { licenseStatus } from './license.js';
-import { planOptions, readPlans } from './plans.js';
-import { usageBar } from './usage.js';
+import {
+  STATUS_OPTIONS, addButton, button, card, code, customerLink, empty, facts, licenseLink, licenseStatus, muted, pageHeader, picker, table, twoLines,
+} from '../ui/parts.js';
+import { managedKeys } from './keys.js';
+import { planOptions, readMeterOptions, readPlans } from './plans.js';
 
-/** @import { Customer, License, Page } from '../lib/types.js' */
-
-/**
- * The list shows the customers' licenses only if one request returns all licenses, because the API
- * would have to search all of them for each customer.
- */
-const LICENSES_MAX = 1000;
-const LICENSES_PER_ROW_MAX = 3;
+/** @import { Customer, License, Page, Summary } from '../lib/types.js' */
 
 /** @type {Page} */
 export function customersPage(refresh) {
   const pager = new Pager(refresh);
-  let query = '';
-  let hasFewLicenses = true;
-  const search = searchBox('Search by name or id', (text) => {
-    query = text;
+  const query = { sort: 'name', plan: '', status: '', meter: 'requests' };
+  /** @type {(text: string, name: keyof query, choices: [string, string][]) => import('../lib/dom.js').View} */
+  const choice = (text, name, choices) => picker(text, choices, query[name], (value) => {
+    query[name] = value;
     pager.restart();
   });
   return async () => {
-    const [{ rows, buttons }, all] = await Promise.all([
-      pager.load('/customers', 'customers', { q: query }),
-      hasFewLicenses && get('/licenses', { limit: LICENSES_MAX }),
-    ]);
-    hasFewLicenses = all.next === null;
-    /** @type {(customer: Customer, show: (license: License) => import('../lib/dom.js').Content) => import('../lib/dom.js').Content} */
-    const eachLicense = (customer, show) => {
-      const own = /** @type {License[]} */ (all.licenses).filter((license) => license.customer === customer.id);
-      const lines = own.slice(0, LICENSES_PER_ROW_MAX).map((license) => h('div.line', {}, show(license)));
-      return [lines, own.length === 0 && muted('–'), own.length > lines.length && muted('…')];
-    };
+    const [{ rows, buttons, total = 0 }, plans, meters] =
+      await Promise.all([pager.load('/summaries', 'summaries', query), readPlans(), readMeterOptions()]);
     return [
       pageHeader({
         title: 'Customers',
-        about: 'Who pays for your API, and on which plans.',
-        actions: [search, may('catalog') && addButton('New customer', () => signUp(refresh))],
+        about: 'Who pays for your API, with one row for each license.',
+        actions: may('customers') && addButton('New customer', () => signUp(refresh)),
       }),
-      h('section.card', {},
-        table(/** @type {Customer[]} */ (rows), (customer) => customer.id, [
-          { title: 'Customer', cell: (customer) => twoLines(customerLink(customer.id, customer.name), customer.name && customer.id) },
-          hasFewLicenses && { title: 'License', cell: (customer) => eachLicense(customer, (license) => licenseLink(license.id)) },
-          hasFewLicenses && { title: 'Plan', cell: (customer) => eachLicense(customer, (license) => license.plan) },
-          hasFewLicenses && { title: 'Status', cell: (customer) => eachLicense(customer, licenseStatus) },
-          { title: 'Time zone', cell: (customer) => calendarOf(customer).zone },
-          { title: 'Billing day', class: 'number', cell: (customer) => calendarOf(customer).billingDay },
-        ], query ? empty('No customer matches', `No name or id contains “${query}”.`) : empty('No customers yet')),
-        buttons),
+      card({
+        title: `${format.number(total)} in total`,
+        actions: [
+          choice('Filter by plan', 'plan', [['', 'All plans'], ...planOptions(plans)]),
+          choice('Filter by status', 'status', [['', 'Any status'], ...STATUS_OPTIONS]),
+          meters.length > 1 && choice('Meter', 'meter', meters),
+          choice('Sort', 'sort', [['name', 'By name'], ['usage', 'Most usage first'], ['quota', 'Fullest quota first']]),
+        ],
+      }, table(/** @type {Summary[]} */ (rows), (row) => `${row.customer}/${row.license?.id}`, [
+        { title: 'Customer', cell: ({ customer, name }) => twoLines(customerLink(customer, name), name && customer) },
+        { title: 'License', cell: ({ license }) => (license ? licenseLink(license.id) : muted('None')) },
+        { title: 'Plan', cell: ({ license }) => license?.plan },
+        { title: 'Status', cell: ({ license }) => license && licenseStatus(license) },
+        { title: 'Last 30 days', class: 'number', cell: ({ license, units }) => license && [format.number(units), muted(` ${query.meter}`)] },
+        { title: 'Fullest quota', class: 'wide', cell: ({ quota }) => quota && usageBar(usageOf(quota)) },
+      ], empty(query.plan || query.status ? 'No license matches' : 'No customers yet')), buttons),
     ];
   };
 }
@@ -77,7 +70,11 @@ export function customerPage(refresh, id) {
       { license, quotas: await readQuotas(customer, license, planOf(license, plans, now), now) })));
     const { zone, billingDay } = calendarOf(customer);
     return [
-      pageHeader({ title: customer.name ?? customer.id, trail: [h('a', { href: '#/customers' }, 'Customers')] }),
+      pageHeader({
+        title: customer.name ?? customer.id,
+        trail: [h('a', { href: '#/customers' }, 'Customers')],
+        actions: may('customers') && button('Create portal link', () => createPortalLink(customer, refresh)),
+      }),
       h('div.columns', {},
         card({ title: 'Licenses' },
           table(rows, ({ license }) => license.id, [
@@ -89,9 +86,25 @@ export function customerPage(refresh, id) {
           licenses.buttons),
         card({ title: 'Details' },
           facts([['Id', code(customer.id)], ['Time zone', zone], ['Billing day', billingDay], ...Object.entries(customer.metadata ?? {})]))),
-      card({ title: 'Keys' }, keyTable(keys.rows, refresh, { showsLicense: true }), keys.buttons),
+      card({ title: 'Keys' }, managedKeys(keys.rows, refresh, namesOf([customer])), keys.buttons),
     ];
   };
+}
+
+/** @type {(customer: Customer, refresh: () => void) => void} */
+function createPortalLink(customer, refresh) {
+  askForChange({
+    title: 'Create a portal link',
+    about: `Whoever opens it acts as ${customer.name ?? customer.id}, and can manage their keys.`,
+    verb: 'Create link',
+    request: () => ({ path: '/portal-sessions', body: { customer: customer.id } }),
+    done: ({ url, expires_ms: end }) => openDialog('Portal link', (close) => [
+      h('p.muted', {}, `It works once, until ${format.clock(end)}.`),
+      secretBox(url),
+      h('footer.actions', {}, button('Done', close, { class: 'primary' })),
+    ]),
+    refresh,
+  });
 }
 
 /** @param {() => void} refresh */

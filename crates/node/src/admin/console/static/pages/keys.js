@@ -1,74 +1,49 @@
-// The list of keys, and the dialogs that create, rotate and revoke one.
+// The list of keys, and the dialog that creates one.
 
-import { path } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import * as format from '../lib/format.js';
+import { readNames } from '../lib/names.js';
 import { may } from '../lib/session.js';
-import { askForChange, field, showSecret, toast } from '../ui/dialog.js';
+import { EXPIRY_OPTIONS, askForChange, field, showSecret } from '../ui/dialog.js';
+import { keyTable } from '../ui/keys.js';
 import { Pager } from '../ui/pager.js';
-import { addButton, badge, button, code, empty, licenseLink, muted, pageHeader, searchBox, table, tags, time, twoLines } from '../ui/parts.js';
+import { addButton, customerLink, licenseLink, pageHeader, twoLines } from '../ui/parts.js';
 
 /** @import { Key, Page } from '../lib/types.js' */
 
 /** @type {Page} */
 export function keysPage(refresh) {
   const pager = new Pager(refresh);
-  let license = '';
-  const filter = searchBox('Filter by license id', (text) => {
-    license = text;
-    pager.restart();
-  });
   return async () => {
-    // An id has no whitespace, and the API would refuse one that does.
-    const { rows, buttons } = await pager.load('/keys', 'keys', { license: license.replaceAll(/\s/g, '') });
+    const { rows, buttons } = await pager.load('/keys', 'keys');
     return [
       pageHeader({
         title: 'Keys',
-        about: 'The credentials with which customers call your API.',
-        actions: [filter, may('keys') && addButton('Create key', () => createKey(rows.length > 0 ? license : '', refresh))],
+        about: 'The credentials with which customers call your API. To find one, search for its name or id, or paste it.',
+        actions: may('keys') && addButton('Create key', () => createKey('', refresh)),
       }),
-      h('section.card', {}, keyTable(rows, refresh, { showsLicense: true }), buttons),
+      h('section.card', {}, managedKeys(rows, refresh, await readNames(rows)), buttons),
     ];
   };
 }
 
-/** @param {Key} key */
-function status(key) {
-  if (key.revoked) return badge('Revoked', 'bad');
-  if (key.removed) return badge('Removed');
-  if ((key.terms.expires ?? Infinity) <= Date.now()) return badge('Expired');
-  return key.suspended ? badge('Suspended', 'warn') : badge('Active', 'good');
-}
-
 /**
- * The cluster only records the hour in which a key was last used.
- * @param {Key} key
+ * A column with the customer's name and the license.
+ * @param {Map<string, string | null>} names
+ * @returns {import('../ui/parts.js').Column<{ customer?: string | null, license: string }>}
  */
-function lastUse({ last_used_ms: hour }) {
-  if (hour === null) return muted('Never');
-  return Date.now() - hour < format.HOUR_MS ? 'This hour' : time(hour);
-}
+export const ownerColumn = (names) => ({
+  title: 'Customer',
+  cell: ({ customer, license }) => twoLines(customer && customerLink(customer, names.get(customer)), licenseLink(license)),
+});
 
 /**
+ * A table of keys with the controls of the user's role.
  * @param {Key[]} keys
  * @param {() => void} refresh
- * @param {{ showsLicense: boolean }} settings
+ * @param {Map<string, string | null>} [names] With these, the table says whose each key is.
  */
-export function keyTable(keys, refresh, { showsLicense }) {
-  /** @param {Key} key */
-  const controls = (key) => !key.revoked && !key.removed && [
-    key.kind === 'generated' && button('Rotate', () => rotateKey(key, refresh), { class: 'small', 'aria-label': `Rotate key ${key.id}` }),
-    button('Revoke', () => revokeKey(key, refresh), { class: 'small bad', 'aria-label': `Revoke key ${key.id}` }),
-  ];
-  return table(keys, (key) => key.id, [
-    { title: 'Key', cell: (key) => twoLines(key.name ?? muted('Unnamed'), [code(key.id), key.kind !== 'generated' && ` · ${format.label(key.kind)}`]) },
-    showsLicense && { title: 'License', cell: (key) => licenseLink(key.license) },
-    { title: 'Status', cell: (key) => [status(key), ' ', key.environment === 'test' && badge('Test', 'info')] },
-    { title: 'Scopes', cell: (key) => (key.terms.scopes ? tags(key.terms.scopes) : muted('All of the plan')) },
-    { title: 'Last used', cell: lastUse },
-    { title: 'Expires', cell: (key) => (key.terms.expires ? h('time', {}, format.date(key.terms.expires)) : muted('Never')) },
-    may('keys') && { title: 'Actions', class: 'controls', cell: controls },
-  ], empty('No keys found'));
+export function managedKeys(keys, refresh, names) {
+  return keyTable(keys, refresh, { mayRotate: may('keys'), mayRevoke: may('keys'), extra: names && ownerColumn(names) });
 }
 
 /**
@@ -85,7 +60,7 @@ export function createKey(license, refresh) {
         field('Name', 'name', { placeholder: 'Optional', autofocus: license !== '' })),
       h('div.pair', {},
         field('Environment', 'environment', { options: [['live', 'Live'], ['test', 'Test']] }),
-        field('Expires', 'expires', { options: [['', 'Never'], ['30d', 'In 30 days'], ['90d', 'In 90 days'], ['365d', 'In a year']] })),
+        field('Expires', 'expires', { options: EXPIRY_OPTIONS })),
       field('Scopes', 'scopes', { placeholder: 'All of the plan', hint: 'To restrict the key, list scopes with commas between them.' }),
     ],
     verb: 'Create key',
@@ -100,41 +75,6 @@ export function createKey(license, refresh) {
       },
     }),
     done: ({ key, credential }) => showSecret('Key created', key, credential),
-    refresh,
-  });
-}
-
-/**
- * @param {Key} key
- * @param {() => void} refresh
- */
-function rotateKey(key, refresh) {
-  askForChange({
-    title: `Rotate key ${key.id}`,
-    about: 'The key gets a new secret, and keeps its id and its usage.',
-    fields: field('The old secret stops working', 'hours', {
-      options: [['0', 'At once'], ['1', 'In an hour'], ['24', 'In a day'], ['168', 'In a week']],
-      value: '24',
-    }),
-    verb: 'Rotate key',
-    request: ({ hours }) => ({ path: path`/keys/${key.id}/rotate`, body: { overlap_ms: Number(hours) * format.HOUR_MS } }),
-    done: ({ credential }) => showSecret('Key rotated', key.id, credential),
-    refresh,
-  });
-}
-
-/**
- * @param {Key} key
- * @param {() => void} refresh
- */
-function revokeKey(key, refresh) {
-  askForChange({
-    title: `Revoke key ${key.id}`,
-    about: `Requests with this key of ${key.license} are refused within a second. This cannot be undone.`,
-    verb: 'Revoke key',
-    destructive: true,
-    request: () => ({ path: path`/keys/${key.id}/revoke` }),
-    done: () => toast(`Key ${key.id} was revoked.`),
     refresh,
   });
 }

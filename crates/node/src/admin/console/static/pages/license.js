@@ -1,47 +1,45 @@
-// One license: its usage, limits, keys and statements.
+// One license: its usage, refusals, limits, credits, keys, seats and statements.
 
 import { get, list, path } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import * as format from '../lib/format.js';
+import { namesOf } from '../lib/names.js';
 import { calendarOf, planOf, readQuotas } from '../lib/quotas.js';
 import { may } from '../lib/session.js';
-import { askForChange, field, toast } from '../ui/dialog.js';
 import { Pager } from '../ui/pager.js';
-import { addButton, badge, button, card, customerLink, pageHeader, segments } from '../ui/parts.js';
-import { createKey, keyTable } from './keys.js';
-import { limitTable, planOptions, readPlans } from './plans.js';
-import { statementsCard } from './statements.js';
+import { addButton, badge, button, card, customerLink, licenseStatus, muted, pageHeader, rowButton, segments } from '../ui/parts.js';
+import { refusalsCard } from '../ui/refusals.js';
+import { statementsCard } from '../ui/statements.js';
+import { creditsCard } from './credits.js';
+import { createKey, managedKeys } from './keys.js';
+import { changeLicense, dropScheduled, overrideLimit, removeOverride, scheduleChange } from './license-forms.js';
+import { limitTable, readPlans } from './plans.js';
+import { seatsCard } from './seats.js';
 import { dailyUsage, quotaUsage } from './usage.js';
 
 /** @import { QuotaUsage } from '../lib/quotas.js' */
-/** @import { Customer, License, Page, Plan, Status } from '../lib/types.js' */
-/** @import { Tone } from '../ui/parts.js' */
+/** @import { Customer, License, Limit, Page, Plan, Status } from '../lib/types.js' */
+/** @import { Subject } from './license-forms.js' */
 
 /** The most licenses of a customer whose usage is added up for the chart of a shared quota. */
 const SHARERS_MAX = 10;
 /** The cluster version from which statements are kept. */
 const STATEMENTS_VERSION = 3;
 
-/** @type {Record<string, Tone>} */
-const STATUSES = { active: 'good', trialing: 'info', past_due: 'warn', suspended: 'bad', cancelled: 'neutral' };
-
-/** @param {License} license */
-export function licenseStatus({ status, terms }) {
-  const hasExpired = status !== 'cancelled' && (terms.expires ?? Infinity) <= Date.now();
-  return hasExpired ? badge('Expired', 'bad') : badge(format.label(status), STATUSES[status]);
-}
-
 /** @type {Page} */
 export function licensePage(refresh, id) {
-  const [keyPager, statementPager] = [new Pager(refresh), new Pager(refresh)];
+  const [keyPager, creditPager, seatPager, statementPager] = Array.from({ length: 4 }, () => new Pager(refresh));
   let chosen = '';
   return async () => {
     /** @type {[License, Plan[], Status]} */
     const [license, plans, { ledger_time_ms: ledgerTime, cluster_version: version }] =
       await Promise.all([get(path`/licenses/${id}`), readPlans(), get('/status')]);
-    const [customer, keys, statements] = await Promise.all([
+    const [customer, refusals, keys, credits, seats, statements] = await Promise.all([
       /** @type {Promise<Customer>} */ (get(path`/customers/${license.customer}`)),
+      get(path`/licenses/${id}/refusals`),
       keyPager.load('/keys', 'keys', { license: license.id }),
+      creditPager.load('/credits', 'credits', { license: license.id }),
+      seatPager.load('/seats', 'seats', { license: license.id }),
       version >= STATEMENTS_VERSION && statementPager.load('/statements', 'statements', { license: license.id }),
     ]);
     const plan = planOf(license, plans, ledgerTime);
@@ -54,26 +52,32 @@ export function licensePage(refresh, id) {
     const usage = shown
       ? await quotaUsage(shown, { licenses: await sharers(license, shown, plans, ledgerTime), now: ledgerTime, switcher })
       : await dailyUsage(license.id, ledgerTime);
-    const { expires, overrides } = license.terms;
+    const { expires } = license.terms;
+    const subject = { license, refresh };
     return [
       pageHeader({
-        title: license.id,
+        title: customer.name ?? customer.id,
         trail: [h('a', { href: '#/customers' }, 'Customers'), customerLink(customer.id, customer.name)],
         status: licenseStatus(license),
         about: [
-          `Plan ${plan.id}, ${license.version === null ? 'version' : 'pinned to version'} ${plan.version}`,
+          `License ${license.id} · Plan ${plan.id}, ${license.version === null ? 'version' : 'pinned to version'} ${plan.version}`,
           ` · Billing day ${calendarOf(customer, license).billingDay}`,
           expires !== undefined && ` · Expires ${format.date(expires)}`,
         ],
         actions: [
-          may('catalog') && button('Change license', () => changeLicense(license, plans, refresh)),
+          may('customers') && button('Change license', () => changeLicense(subject, plans)),
+          may('customers') && button('Schedule change', () => scheduleChange(subject, plans)),
           may('keys') && addButton('Create key', () => createKey(license.id, refresh)),
         ],
       }),
+      scheduledNotice(subject),
       h('div.stack', {}, usage),
-      statements && statementsCard(statements),
-      card({ title: 'Keys' }, keyTable(keys.rows, refresh, { showsLicense: false }), keys.buttons),
-      card({ title: 'Limits', about: overrides && 'With the overrides of this license' }, limitTable(plan)),
+      refusalsCard(refusals, keys.rows),
+      limitsCard(subject, plan, ledgerTime),
+      creditsCard(subject, plan, credits),
+      card({ title: 'Keys' }, managedKeys(keys.rows, refresh), keys.buttons),
+      seatsCard(subject, plan, seats),
+      statements && statementsCard(statements, namesOf([customer])),
     ];
   };
 }
@@ -97,31 +101,29 @@ async function sharers(license, { limit }, plans, now) {
     .map((other) => other.id);
 }
 
-/**
- * @param {License} license
- * @param {Plan[]} plans
- * @param {() => void} refresh
- */
-function changeLicense(license, plans, refresh) {
-  askForChange({
-    title: `Change ${license.id}`,
-    about: 'Edges follow the change within a second.',
-    fields: [
-      h('div.pair', {},
-        field('Plan', 'plan', { options: planOptions(plans), value: license.plan }),
-        field('Status', 'status', { options: Object.keys(STATUSES).map((status) => [status, format.label(status)]), value: license.status })),
-      field('If the plan changes', 'on_switch', {
-        options: [['keep', 'Keep the usage so far'], ['prorate', 'Prorate the quotas'], ['reset', 'Start counting again']],
-      }),
-    ],
-    verb: 'Save',
-    // Only the fields that were edited are sent, so that a concurrent change of the other one stays.
-    request: ({ plan, status, on_switch }) => ({
-      method: 'PATCH',
-      path: path`/licenses/${license.id}`,
-      body: { ...(plan !== license.plan && { plan, plan_version: null, on_switch }), ...(status !== license.status && { status }) },
-    }),
-    done: () => toast(`License ${license.id} was saved.`),
-    refresh,
-  });
+/** @param {Subject} subject */
+function scheduledNotice(subject) {
+  if (!subject.license.scheduled) return false;
+  const { at, plan, seats, unset_seats: unsetsSeats } = subject.license.scheduled;
+  const parts = [plan && `the plan ${plan}`, seats !== null && format.count(seats, 'seat'), unsetsSeats && 'the seats of its plan'];
+  return h('div.notice.info.spread', {},
+    `On ${format.dateTime(at)}, this license changes to ${parts.filter(Boolean).join(' and ')}.`,
+    may('customers') && button('Drop change', () => dropScheduled(subject), { class: 'small' }));
+}
+
+/** @type {(subject: Subject, plan: Plan, now: number) => import('../lib/dom.js').View} */
+function limitsCard(subject, plan, now) {
+  const overrides = new Map(Object.entries(subject.license.terms.overrides ?? {}).filter(([, { until }]) => (until ?? Infinity) > now));
+  /** @param {Limit} limit */
+  const source = ({ name }) => {
+    const until = overrides.get(name)?.until;
+    return overrides.has(name) ? [badge('Override', 'info'), until && muted(` until ${format.date(until)}`)] : muted('Plan');
+  };
+  /** @param {Limit} limit */
+  const controls = (limit) => [
+    overrides.has(limit.name) && rowButton('Restore', `the limit ${limit.name}`, () => removeOverride(subject, limit)),
+    rowButton('Change', `the limit ${limit.name}`, () => overrideLimit(subject, limit)),
+  ];
+  return card({ title: 'Limits' },
+    limitTable(plan, [{ title: 'Set by', cell: source }, may('customers') && { title: 'Actions', class: 'controls', cell: controls }]));
 }

@@ -1,25 +1,38 @@
-// The overview: traffic and refusals of the last hour, and what has happened lately.
+// The overview: traffic and refusals of the last hour, who uses most, and what has happened lately.
 
 import { get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import * as format from '../lib/format.js';
+import { readNames } from '../lib/names.js';
 import { chart } from '../ui/chart.js';
-import { badge, bar, card, customerLink, empty, pageHeader, segments, stat, stats, time, twoLines } from '../ui/parts.js';
+import { NEARLY_USED, usageBar, usageOf } from '../ui/limits.js';
+import { badge, bar, card, customerLink, empty, licenseLink, muted, pageHeader, picker, segments, stat, stats, time, twoLines } from '../ui/parts.js';
 import { readAudit } from './audit.js';
 import { health } from './cluster.js';
+import { readMeterOptions } from './plans.js';
 
-/** @import { AuditEntry, LedgerEvent, Page, Status, Traffic, TrafficStep } from '../lib/types.js' */
+/** @import { AuditEntry, LedgerEvent, Page, Status, Summary, Traffic, TrafficStep } from '../lib/types.js' */
 
 const FEED_ROWS = 5;
 
 /** @type {Page} */
 export function overviewPage(refresh) {
-  let minutes = '60';
+  let [minutes, meter] = ['60', 'requests'];
   return async () => {
     /** @type {[Traffic, Status, LedgerEvent[], { entries: AuditEntry[] }]} */
     const [traffic, status, events, audit] = await Promise.all([
       get('/traffic'), get('/status'), newestEvents(), readAudit(null, FEED_ROWS),
     ]);
+    const [names, meters, busiest, fullest] = await Promise.all([
+      readNames(events),
+      readMeterOptions(),
+      get('/summaries', { sort: 'usage', meter, limit: FEED_ROWS }),
+      get('/summaries', { sort: 'quota', limit: FEED_ROWS }),
+    ]);
+    const meterPicker = meters.length > 1 && picker('Meter', meters, meter, (value) => {
+      meter = value;
+      refresh();
+    });
     const steps = traffic.steps
       .slice(-(Number(minutes) * format.MINUTE_MS) / traffic.step_ms)
       .filter((step) => step.time_ms + traffic.step_ms > traffic.since_ms);
@@ -55,14 +68,36 @@ export function overviewPage(refresh) {
           })),
         refusals(steps, refused)),
       h('div.columns.even', {},
+        card({ title: 'Most usage', about: 'In the last 30 days', actions: meterPicker },
+          ranking(busiest.summaries, ({ units }) => units > 0 && h('span.number', {}, format.number(units), muted(` ${meter}`)), 'No usage yet')),
+        card({ title: 'About to run out', about: `At least ${format.percent(NEARLY_USED, 1)} of a quota is used` },
+          ranking(fullest.summaries, nearlyUsedQuota, 'Nobody is close to a quota')),
         card({ title: 'Customer events' }, events.length === 0
           ? empty('No events yet', 'Customers appear here when they approach a quota.')
-          : h('ul.feed', {}, events.map(eventLine))),
+          : h('ul.feed', {}, events.map((event) => eventLine(event, names)))),
         card({ title: 'Recent changes', actions: h('a.small', { href: '#/audit' }, 'View all') },
           h('ul.feed', {}, audit.entries.map((entry) => h('li', { key: entry.seq },
             twoLines(`${format.label(entry.action)} ${entry.resource}`, entry.reason), time(entry.time)))))),
     ];
   };
+}
+
+/** @param {Summary} summary */
+function nearlyUsedQuota({ quota }) {
+  const usage = quota && usageOf(quota);
+  return usage && usage.used > 0 && usage.used >= NEARLY_USED * usage.capacity && usageBar(usage);
+}
+
+/**
+ * Lists the licenses that have a figure.
+ * @param {Summary[]} summaries
+ * @param {(summary: Summary) => import('../lib/dom.js').Content} figure
+ * @param {string} ifEmpty
+ */
+function ranking(summaries, figure, ifEmpty) {
+  const lines = summaries.filter(figure).map((row) => row.license && h('li', { key: row.license.id },
+    twoLines(licenseLink(row.license.id, row.name), `${row.license.id} · ${row.license.plan}`), figure(row)));
+  return lines.length > 0 ? h('ul.feed', {}, lines) : empty(ifEmpty);
 }
 
 async function newestEvents() {
@@ -89,8 +124,8 @@ function refusals(steps, total) {
     rows.length === 0 ? empty('No refusals', 'No check was refused in this time.') : h('div.body', {}, rows));
 }
 
-/** @param {LedgerEvent} event */
-function eventLine(event) {
+/** @type {(event: LedgerEvent, names: Map<string, string | null>) => import('../lib/dom.js').View} */
+function eventLine(event, names) {
   const usage = `${format.number(event.used ?? 0)} of ${format.number(event.quota ?? 0)} used · ${event.limit}`;
   let [mark, detail] = [badge(format.label(event.type), 'warn'), event.license ?? ''];
   if (event.type === 'quota_threshold') {
@@ -100,6 +135,6 @@ function eventLine(event) {
   } else if (event.type === 'many_networks') {
     detail = `Key ${event.key} was used from ${event.networks} networks, and may have leaked`;
   }
-  const who = event.customer ? [customerLink(event.customer), ' ', mark] : mark;
+  const who = event.customer ? [customerLink(event.customer, names.get(event.customer)), ' ', mark] : mark;
   return h('li', { key: event.number }, twoLines(who, detail), time(event.time_ms));
 }

@@ -3,13 +3,11 @@
 import { list } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import * as format from '../lib/format.js';
+import { beyond } from '../ui/limits.js';
 import { PAGE_ROWS, Pager, pageButtons } from '../ui/pager.js';
 import { badge, card, code, empty, facts, muted, pageHeader, table, tags } from '../ui/parts.js';
 
 /** @import { Limit, Page, Plan, Route } from '../lib/types.js' */
-
-/** An overage cap of this size means that there is none. */
-const UNCAPPED = 2 ** 62;
 
 /**
  * Every version of every plan, in ascending order.
@@ -33,6 +31,15 @@ export function planOptions(plans) {
   return newestVersions(plans).map(({ id }) => [id, id]);
 }
 
+/**
+ * The choices of a drop-down list of meters.
+ * @returns {Promise<[string, string][]>}
+ */
+export async function readMeterOptions() {
+  const { rows } = await list('/meters', 'meters');
+  return [...new Set(['requests', ...rows.map(({ id }) => id)])].map((id) => [id, id]);
+}
+
 /** @param {string} window */
 function windowText(window) {
   return window === 'open' ? 'in total' : `/ ${window.replace('_', ' ')}`;
@@ -45,27 +52,22 @@ function allowance({ allowance: { quota, rate, permits } }) {
   return [h('span.strong', {}, format.number(permits ?? 0)), muted(' at the same time')];
 }
 
-/** @type {(plan: Plan, limit: Limit) => import('../lib/dom.js').Content} */
-function beyond(plan, limit) {
-  const { shadow, overage_cap: cap = UNCAPPED } = plan.terms.limits?.[limit.name] ?? {};
-  if (shadow) return badge('Shadow mode');
-  const text = { bill: 'Billed', grace: 'Free', throttle: 'Throttled' }[limit.allowance.quota?.overage ?? ''];
-  return text ? [badge(text, 'info'), cap < UNCAPPED && muted(` up to ${format.compact(cap)}`)] : badge('Refused');
-}
-
 /**
  * @param {Plan} plan
- * @param {Limit[]} [limits]
+ * @param {(import('../ui/parts.js').Column<Limit> | false)[]} [more] Further columns.
  */
-export function limitTable(plan, limits = plan.limits) {
+export function limitTable(plan, more = []) {
   /** @param {Limit} limit */
   const terms = (limit) => plan.terms.limits?.[limit.name] ?? {};
-  return h('div.even-columns', {}, table(limits, (limit) => limit.name, [
+  // The tables of several plans line up with each other.
+  const isPlain = more.length === 0;
+  return h('div', { class: isPlain && 'even-columns' }, table(plan.limits, (limit) => limit.name, [
     { title: 'Limit', cell: (limit) => [limit.name, terms(limit).routes && h('div', {}, tags(terms(limit).routes ?? []))] },
     { title: 'Meter', cell: (limit) => limit.meter },
-    { title: 'Allowance', class: 'wide', cell: allowance },
+    { title: 'Allowance', class: isPlain ? 'wide' : undefined, cell: allowance },
     { title: 'Per', cell: (limit) => terms(limit).attribute ?? limit.per },
-    { title: 'Beyond it', cell: (limit) => beyond(plan, limit) },
+    { title: 'If exceeded', cell: (limit) => beyond({ ...terms(limit), overage: limit.allowance.quota?.overage }) },
+    ...more,
   ], empty('No limits', 'Usage is unlimited, and is still metered.')));
 }
 

@@ -1,31 +1,18 @@
 // A license's usage against its quota over time, with the projected day of exhaustion.
 
 import { get } from '../lib/api.js';
-import { h } from '../lib/dom.js';
 import * as format from '../lib/format.js';
 import { cumulative, project } from '../lib/projection.js';
 import { chart } from '../ui/chart.js';
-import { bar, card, empty, stat, stats } from '../ui/parts.js';
+import { card, empty, stat, stats } from '../ui/parts.js';
 
 /** @import { Content } from '../lib/dom.js' */
 /** @import { QuotaUsage } from '../lib/quotas.js' */
 /** @import { UsageSeries } from '../lib/types.js' */
-/** @import { Tone } from '../ui/parts.js' */
 
 /** How far back the cluster has usage by day, and by hour. */
 const HISTORY_MS = 34 * format.DAY_MS;
 const HOURLY_MS = 2 * format.DAY_MS;
-
-/** @type {(usage: QuotaUsage) => Tone} */
-const toneOf = ({ used, capacity }) => (used >= capacity ? 'bad' : used >= 0.8 * capacity ? 'warn' : 'info');
-
-/** @param {QuotaUsage} usage */
-export function usageBar(usage) {
-  const { limit, used, capacity } = usage;
-  return h('div.share', {},
-    h('div', {}, h('span', {}, `${format.compact(used)} of ${format.compact(capacity)} ${limit.meter}`), h('span.muted', {}, format.percent(used, capacity))),
-    bar(`Usage of ${limit.name}`, used, capacity, toneOf(usage)));
-}
 
 /**
  * @param {string[]} licenses
@@ -78,7 +65,10 @@ export async function quotaUsage(usage, { licenses, now, switcher }) {
       stat('Resets', span ? when(span.end) : 'Never', span && `Time zone ${zone}`)),
     card({
       title: 'Usage against quota',
-      about: `The limit “${limit.name}”, counted per ${limit.per}`,
+      about: [
+        `The limit “${limit.name}”, counted per ${limit.per}`,
+        usage.credits > 0 && `, with ${format.number(usage.credits)} from credits`,
+      ],
       actions: switcher,
     }, chart({
       description: `${format.number(used)} of ${format.number(capacity)} ${limit.meter} used`,

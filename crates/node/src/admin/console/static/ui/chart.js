@@ -79,8 +79,10 @@ class TimeChart extends HTMLElement {
     /** @type {uPlot.Axis} */
     const axis = { stroke: () => style().color, font: `12px ${style().fontFamily}`, ticks: { show: false } };
     /** @type {(plot: uPlot, seconds: number[], axis: number, space: number, step: number) => string[]} */
-    const timeLabels = (_plot, seconds, _axis, _space, step) =>
-      seconds.map((second) => (step * 1000 < format.DAY_MS ? format.clock : format.day)(second * 1000, zone));
+    const timeLabels = (_plot, seconds, _axis, _space, step) => {
+      const withinDay = step * 1000 < format.MINUTE_MS ? format.clockWithSeconds : format.clock;
+      return seconds.map((second) => (step * 1000 < format.DAY_MS ? withinDay : format.day)(second * 1000, zone));
+    };
     return {
       legend: { show: false },
       padding: [12, 20, 0, 0],

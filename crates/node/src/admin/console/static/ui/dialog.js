@@ -1,6 +1,6 @@
 // Dialogs and toasts. They live outside the page, so a refresh does not touch them.
 
-import { ApiError, describe, send } from '../lib/api.js';
+import { ApiError, IS_PORTAL, describe, send } from '../lib/api.js';
 import { find, h, render } from '../lib/dom.js';
 import { icon } from './icons.js';
 import { button, notice } from './parts.js';
@@ -17,7 +17,7 @@ let dialogs = 0;
 export function toast(text) {
   const element = document.createElement('div');
   element.textContent = text;
-  find('#toasts').append(element);
+  find('#toasts').replaceChildren(element);
   setTimeout(() => element.remove(), TOAST_MS);
 }
 
@@ -61,20 +61,28 @@ export function field(text, name, { hint, options, ...props } = {}) {
     h('label', { for: common.id }, text), control, hint && h('p.muted.small', { id: `hint-${name}` }, hint));
 }
 
+/** @type {[string, string][]} */
+export const EXPIRY_OPTIONS = [['', 'Never'], ['30d', 'In 30 days'], ['90d', 'In 90 days'], ['365d', 'In a year']];
+
+/** The settings of a field for a whole number. */
+export const WHOLE_NUMBER = { type: 'number', min: 0, max: Number.MAX_SAFE_INTEGER, step: 1 };
+
 /**
+ * @typedef {{ method?: string, path: string, body?: object }} Request
+ *
  * @typedef {object} ChangeForm
  * @property {string} title
  * @property {Content} about What the change does.
  * @property {Content} [fields]
  * @property {string} verb The text of the button that submits it.
  * @property {boolean} [destructive]
- * @property {(values: Record<string, string>) => { method?: string, path: string, body?: object }} request
+ * @property {(values: Record<string, string>) => Request | Promise<Request>} request
  * @property {(answer: any) => void} done Called if the change was made, and not if it awaits approval.
  * @property {() => void} refresh
  */
 
 /**
- * Asks for a change and its reason, and sends it.
+ * Asks for a change and its reason, and sends it. The portal asks for no reason.
  * @param {ChangeForm} form
  */
 export function askForChange(form) {
@@ -87,10 +95,10 @@ export function askForChange(form) {
     event.preventDefault();
     if (isBusy) return;
     const values = Object.fromEntries([...new FormData(event.target)].map(([name, value]) => [name, String(value).trim()]));
-    const request = form.request(values);
     [isBusy, failure] = [true, ''];
     dialog.update();
     try {
+      const request = await form.request(values);
       const answer = await send({ ...request, body: { ...request.body, reason: values.reason } }, idempotencyKey);
       dialog.element.close();
       if (answer.status === 202) showPending(answer.body);
@@ -99,7 +107,7 @@ export function askForChange(form) {
       const wasRefused = error instanceof ApiError && error.status >= 400 && error.status < 500;
       if (wasRefused) idempotencyKey = crypto.randomUUID();
       [isBusy, failure] = [false, describe(error)];
-      if (!wasRefused) failure += '\nThe change may have been made. It is safe to send it again as it is.';
+      if (!wasRefused) failure += `\nThe change may have been made.${IS_PORTAL ? '' : ' It is safe to send it again as it is.'}`;
       if (dialog.element.open) dialog.update();
       else toast(failure);
     }
@@ -110,7 +118,7 @@ export function askForChange(form) {
     h('form', { onsubmit },
       h('p.muted', {}, form.about),
       h('div.fields', {}, form.fields,
-        field('Reason', 'reason', { required: true, pattern: '.*\\S.*', maxlength: REASON_MAX, hint: 'It is recorded in the audit log.' })),
+        !IS_PORTAL && field('Reason', 'reason', { required: true, pattern: '.*\\S.*', maxlength: REASON_MAX, hint: 'It is recorded in the audit log.' })),
       failure && h('p.notice.bad', { role: 'alert' }, failure),
       h('footer.actions', {},
         button('Cancel', close),
@@ -128,7 +136,7 @@ function showPending({ change, credential }) {
 }
 
 /**
- * Shows a secret until the dialog is closed. The console keeps no copy.
+ * Shows a secret until the dialog is closed. The page keeps no copy.
  * @param {string} title
  * @param {string} key The public id of the key.
  * @param {string | null | undefined} secret It is absent in the answer to a repeated request.
@@ -144,7 +152,7 @@ export function showSecret(title, key, secret) {
 }
 
 /** @param {string} secret */
-function secretBox(secret) {
+export function secretBox(secret) {
   /** @param {Event & { currentTarget: HTMLElement }} event */
   const onclick = async ({ currentTarget }) => {
     try {

@@ -55,12 +55,12 @@ export class Pager {
    */
   async load(resource, field, query = {}) {
     const cursors = this.#cursors;
-    const { rows, next } = await list(resource, field, { ...query, after: cursors.at(-1) }, PAGE_ROWS);
+    const { rows, next, total } = await list(resource, field, { ...query, after: cursors.at(-1) }, PAGE_ROWS);
     const buttons = pageButtons(
       `Page ${cursors.length + 1}`,
       cursors.length > 0 && (() => this.#show(cursors.slice(0, -1))),
       next !== null && (() => this.#show([...cursors, next])),
     );
-    return { rows, buttons };
+    return { rows, buttons, total };
   }
 }

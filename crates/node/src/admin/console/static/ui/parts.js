@@ -59,8 +59,20 @@ export const time = (ms) => h('time', { title: format.dateTime(ms) }, format.rel
 /** @type {(id: string, text?: string | null) => import('../lib/dom.js').View} */
 export const customerLink = (id, text) => h('a', { href: path`#/customers/${id}` }, text || id);
 
-/** @param {string} id */
-export const licenseLink = (id) => h('a', { href: path`#/licenses/${id}` }, id);
+/** @type {(id: string, text?: string | null) => import('../lib/dom.js').View} */
+export const licenseLink = (id, text) => h('a', { href: path`#/licenses/${id}` }, text || id);
+
+/** @type {Record<string, Tone>} */
+const STATUSES = { active: 'good', trialing: 'info', past_due: 'warn', suspended: 'bad', cancelled: 'neutral' };
+
+/** @type {[string, string][]} */
+export const STATUS_OPTIONS = Object.keys(STATUSES).map((status) => [status, format.label(status)]);
+
+/** @param {Pick<import('../lib/types.js').License, 'status' | 'terms'>} license */
+export function licenseStatus({ status, terms }) {
+  const hasExpired = status !== 'cancelled' && (terms.expires ?? Infinity) <= Date.now();
+  return hasExpired ? badge('Expired', 'bad') : badge(format.label(status), STATUSES[status]);
+}
 
 /** @type {(title: string, hint?: Content) => import('../lib/dom.js').View} */
 export const empty = (title, hint) => h('div.empty', {}, h('p.strong', {}, title), hint && h('p.muted', {}, hint));
@@ -79,6 +91,16 @@ export function button(text, onclick, props = {}) {
 
 /** @type {(text: string, onclick: () => unknown) => import('../lib/dom.js').View} */
 export const addButton = (text, onclick) => button([icon('plus'), text], onclick, { class: 'primary' });
+
+/**
+ * A button in a row of a table.
+ * @param {string} verb
+ * @param {string} object What a screen reader says after the verb.
+ * @param {() => unknown} onclick
+ * @param {Tone} [tone]
+ */
+export const rowButton = (verb, object, onclick, tone) =>
+  button(verb, onclick, { class: `small ${tone ?? ''}`, 'aria-label': `${verb} ${object}` });
 
 /**
  * A bar that shows a part of a whole.
@@ -118,7 +140,9 @@ export function table(rows, key, columns, ifEmpty) {
   const heads = shown.map(({ title, class: kind }) =>
     h('th', { scope: 'col', class: kind }, kind === 'controls' ? h('span.unseen', {}, title) : title));
   /** @param {Row} row */
-  const line = (row) => h('tr', { key: key(row) }, shown.map((column) => h('td', { class: column.class }, column.cell(row))));
+  const line = (row) => h('tr', { key: key(row) }, shown.map((column) =>
+    // A narrow screen shows each cell on a line of its own, after its `data-title`.
+    h('td', { class: column.class, 'data-title': column.title }, h('div', {}, column.cell(row)))));
   return h('div.table', {}, h('table', {}, h('thead', {}, h('tr', {}, heads)), h('tbody', {}, rows.map(line))));
 }
 
@@ -134,13 +158,28 @@ export function segments(name, choices, chosen, choose) {
     h('button', { type: 'button', 'aria-pressed': String(value === chosen), onclick: () => choose(value) }, text)));
 }
 
+/**
+ * A drop-down list that filters or sorts a table.
+ * @param {string} name
+ * @param {[value: string, text: string][]} choices
+ * @param {string} chosen
+ * @param {(value: string) => void} choose
+ */
+export function picker(name, choices, chosen, choose) {
+  /** @param {Event & { target: HTMLSelectElement }} event */
+  const onchange = ({ target }) => choose(target.value);
+  return h('select.picker', { 'aria-label': name, onchange }, choices.map(([value, text]) =>
+    h('option', { key: value, value, selected: value === chosen }, text)));
+}
+
 let typing = 0;
 
 /**
  * @param {string} name
  * @param {(text: string) => void} search
+ * @param {string} [shortcut] The key that moves the focus here.
  */
-export function searchBox(name, search) {
+export function searchBox(name, search, shortcut) {
   /** @param {Event & { target: HTMLInputElement }} event */
   const oninput = ({ target }) => {
     clearTimeout(typing);
@@ -148,6 +187,6 @@ export function searchBox(name, search) {
   };
   return h('label.search', {},
     icon('search'),
-    h('input', { type: 'search', 'aria-label': name, placeholder: name, maxlength: 200, autocomplete: 'off', oninput }),
-    h('kbd', { 'aria-hidden': 'true' }, '/'));
+    h('input', { type: 'search', 'aria-label': name, placeholder: name, maxlength: 1024, autocomplete: 'off', spellcheck: 'false', oninput }),
+    shortcut && h('kbd', { 'aria-hidden': 'true' }, shortcut));
 }

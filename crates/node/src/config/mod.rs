@@ -4,6 +4,8 @@
 //! misspelled key does not silently get its default. `docs/reference/configuration.md` describes
 //! every key.
 
+mod portal;
+
 use crate::cluster::backups::BackupSection;
 use crate::raft::RaftSettings;
 use crate::raft::members::MEMBERS_MAX;
@@ -19,6 +21,7 @@ use tollgate_wire::identity::{PeerIdentity, Role};
 use tollgate_wire::tls::TlsFiles;
 
 pub use crate::delivery::DeliverySection;
+pub use portal::PortalSection;
 
 /// Log entries kept behind a snapshot for members that are a little late.
 pub const KEEP_ENTRIES: u64 = 1000;
@@ -62,6 +65,9 @@ pub struct ServerConfig {
     pub delivery: DeliverySection,
     /// Scheduled backups. There are none if this is absent.
     pub backup: Option<BackupSection>,
+    /// The address and the look of the customer portal.
+    #[serde(default)]
+    pub portal: PortalSection,
 }
 
 /// Listening addresses. Port 0 takes a free one.
@@ -76,6 +82,9 @@ pub struct Listen {
     /// is absent. It reveals nothing about customers but needs no certificate, so keep the address
     /// private.
     pub metrics: Option<SocketAddr>,
+    /// Plain HTTP for the customer portal and nothing else (TCP), to be put behind a proxy that
+    /// terminates TLS. There is no such listener if this is absent.
+    pub portal: Option<SocketAddr>,
 }
 
 /// The `[admin]` section.
@@ -340,7 +349,12 @@ impl ServerConfig {
 
     /// Puts a directory before every relative path.
     fn rebase(&mut self, base: &Path) {
-        if let Some(file) = &mut self.delivery.ca_file {
+        for file in self
+            .delivery
+            .ca_file
+            .iter_mut()
+            .chain(&mut self.portal.logo)
+        {
             *file = base.join(&*file);
         }
         if let Some(backup) = &mut self.backup {
@@ -442,7 +456,7 @@ impl ServerConfig {
                 "a directory outside `data_dir`",
             );
         }
-        Ok(())
+        self.portal.validate()
     }
 
     /// The address of each `[[member]]`, by its id.

@@ -1,12 +1,14 @@
-// The statements of a license.
+// Lists of statements, and the dialog that shows one.
 
+import { saveStatements } from '../lib/csv.js';
 import { h } from '../lib/dom.js';
 import * as format from '../lib/format.js';
-import { openDialog } from '../ui/dialog.js';
-import { badge, button, card, code, empty, facts, muted, notice, table, twoLines } from '../ui/parts.js';
+import { openDialog } from './dialog.js';
+import { badge, button, card, code, empty, facts, muted, notice, rowButton, table, twoLines } from './parts.js';
 
 /** @import { Content } from '../lib/dom.js' */
 /** @import { Statement, UsageParts } from '../lib/types.js' */
+/** @typedef {Map<string, string | null>} Names The names of customers, by id. */
 
 /** @param {Statement} statement */
 const dates = ({ start_ms: start, end_ms: end, time_zone: zone }) => `${format.day(start, zone)} – ${format.date(end - 1, zone)}`;
@@ -27,26 +29,36 @@ function totals(statement, part) {
   return lines.length > 0 ? lines : muted('None');
 }
 
-/** @param {{ rows: Statement[], buttons: Content }} page */
-export function statementsCard({ rows, buttons }) {
-  return card({ title: 'Statements' },
-    table(rows, (statement) => statement.start_ms, [
-      { title: 'Period', cell: (statement) => twoLines(statement.period, dates(statement)) },
-      { title: 'Status', cell: statusBadge },
-      { title: 'Plan', cell: (statement) => [...new Set([...statement.segments.map(({ plan }) => plan), statement.plan])].join(', ') },
-      { title: 'Usage', class: 'number', cell: (statement) => totals(statement, 'units') },
-      { title: 'Billable overage', class: 'number', cell: (statement) => totals(statement, 'overage') },
-      {
-        title: 'Details',
-        class: 'controls',
-        cell: (statement) => button('View', () => showStatement(statement), { class: 'small', 'aria-label': `View statement ${statement.period}` }),
-      },
-    ], empty('No statements yet', 'A statement begins with the first live usage of a billing period.')),
-    buttons);
+/** @type {(statement: Statement, names: Names) => void} */
+const download = (statement, names) => saveStatements(`statement-${statement.license}-${statement.period}`, [statement], names);
+
+/**
+ * @param {Statement[]} rows
+ * @param {Names} names
+ * @param {import('./parts.js').Column<Statement> | false} [owner] A column that says whose statement it is.
+ */
+export function statementTable(rows, names, owner = false) {
+  /** @param {Statement} statement */
+  const controls = (statement) => {
+    const object = `statement ${statement.period} of ${statement.license}`;
+    return [rowButton('View', object, () => showStatement(statement, names)), rowButton('Download', object, () => download(statement, names))];
+  };
+  return table(rows, (statement) => `${statement.license}/${statement.start_ms}`, [
+    owner,
+    { title: 'Period', cell: (statement) => twoLines(statement.period, dates(statement)) },
+    { title: 'Status', cell: statusBadge },
+    { title: 'Plan', cell: (statement) => [...new Set([...statement.segments.map(({ plan }) => plan), statement.plan])].join(', ') },
+    { title: 'Usage', class: 'number', cell: (statement) => totals(statement, 'units') },
+    { title: 'Billable overage', class: 'number', cell: (statement) => totals(statement, 'overage') },
+    { title: 'Actions', class: 'controls', cell: controls },
+  ], empty('No statements', 'A statement begins with the first live usage of a billing period.'));
 }
 
-/** @param {Statement} statement */
-function showStatement(statement) {
+/** @type {(page: { rows: Statement[], buttons: Content }, names: Names) => import('../lib/dom.js').View} */
+export const statementsCard = ({ rows, buttons }, names) => card({ title: 'Statements' }, statementTable(rows, names), buttons);
+
+/** @type {(statement: Statement, names: Names) => void} */
+function showStatement(statement, names) {
   const { closed, time_zone: zone, incomplete_before_ms: incomplete } = statement;
   /** @type {(UsageParts & { note?: string, key: number })[]} */
   const lines = [
@@ -63,6 +75,7 @@ function showStatement(statement) {
     (segment.meters.length > 0 ? segment.meters : [unused]).map((line) => ({ ...segment, ...line })));
   openDialog(`Statement ${statement.period}`, (close) => [
     facts([
+      ['Customer', names.get(statement.customer) ?? statement.customer],
       ['License', `${statement.license}, on the plan ${statement.plan}`],
       ['Period', `${dates(statement)} (${zone})`],
       ['Status', statusBadge(statement)],
@@ -85,6 +98,6 @@ function showStatement(statement) {
       { title: 'Meter', cell: (line) => line.meter || muted('None') },
       ...parts,
     ], empty('No segments'))),
-    h('footer.actions', {}, button('Close', close)),
+    h('footer.actions', {}, button('Download CSV', () => download(statement, names)), button('Done', close, { class: 'primary' })),
   ], 'wide');
 }

@@ -1,0 +1,127 @@
+//! What the ledger itself enforces of the portal, whatever a node has checked. A minute passes before each command.
+
+use crate::access::{World, apply, assert_done, assert_says, mac, name, new_key};
+use serde_json::json;
+use tollgate_core::base::time::LedgerTime;
+use tollgate_core::protocol::access::{AccessChange, AdminRole, ResourceKind};
+use tollgate_core::protocol::admin::AdminReply;
+use tollgate_core::protocol::portal::{PortalArea, PortalChange, PortalGrant, PortalSecret};
+
+fn send(world: &mut World, session: &str, change: PortalChange) -> AdminReply {
+    world.send("app", AccessChange::Portal(name(session), change))
+}
+
+fn link(customer: &str) -> PortalChange {
+    let grant = PortalGrant {
+        customer: name(customer),
+        allow: [PortalArea::Keys].into(),
+        max_keys: 1,
+        return_url: None,
+    };
+    PortalChange::Create {
+        grant,
+        link: PortalSecret([0; 32]),
+        lifetime_ms: 300_000,
+    }
+}
+
+fn open(browser: u8) -> PortalChange {
+    PortalChange::Open(PortalSecret([browser; 32]))
+}
+
+fn create(key: &str) -> PortalChange {
+    PortalChange::CreateKey {
+        license: name("acme-1"),
+        key: name(key),
+        mac: mac(2),
+        name: None,
+    }
+}
+
+fn rotate(key: &str) -> PortalChange {
+    PortalChange::RotateKey {
+        key: name(key),
+        mac: mac(3),
+        overlap_ms: 0,
+    }
+}
+
+#[test]
+fn a_repeated_command_has_no_second_effect() {
+    let world = &mut World::new(&[]);
+    for change in [
+        link("acme"),
+        open(1),
+        create("k1"),
+        rotate("k1"),
+        PortalChange::RevokeKey(name("k1")),
+    ] {
+        assert_says(&send(world, "s", change.clone()), "revision");
+        assert_says(&send(world, "s", change), "Unchanged");
+    }
+    assert_done(&send(world, "s", PortalChange::Close));
+    assert_says(&send(world, "s", link("acme")), "Unchanged");
+    assert_says(&send(world, "s", open(1)), "has ended");
+}
+
+#[test]
+fn a_link_works_once_and_expires_and_so_does_its_session() {
+    let world = &mut World::new(&[]);
+    for session in ["late", "used"] {
+        assert_done(&send(world, session, link("acme")));
+    }
+    assert_says(&send(world, "used", create("k1")), "may not manage keys");
+    assert_done(&send(world, "used", open(1)));
+    assert_says(&send(world, "used", open(2)), "used already");
+    assert_says(&send(world, "late", open(1)), "has ended");
+    world.now += 3_600_000;
+    assert_says(&send(world, "used", create("k1")), "has ended");
+
+    let is_stored = |world: &World| {
+        world
+            .ledger
+            .portal_session(&name("used"), LedgerTime(0))
+            .is_some()
+    };
+    assert!(is_stored(world));
+    assert_done(&send(world, "next", link("acme")));
+    assert!(!is_stored(world));
+}
+
+#[test]
+fn a_session_changes_no_key_of_another_customer() {
+    let world = &mut World::new(&[]);
+    world.send("ann", new_key("k1"));
+    world.send("ann", apply(json!({ "customer": [{ "id": "other" }] })));
+    send(world, "s", link("other"));
+    send(world, "s", open(1));
+    for change in [
+        create("k2"),
+        rotate("k1"),
+        PortalChange::RevokeKey(name("k1")),
+    ] {
+        assert_says(&send(world, "s", change), "NotFound");
+    }
+}
+
+#[test]
+fn the_portal_is_no_way_around_approvals() {
+    let world = &mut World::new(&[]);
+    world.send("ann", new_key("k1"));
+    world.send("ann", AccessChange::SetPolicy([ResourceKind::Keys].into()));
+    send(world, "s", link("acme"));
+    send(world, "s", open(1));
+    assert_says(&send(world, "s", rotate("k1")), "approval");
+    assert_done(&send(world, "s", PortalChange::RevokeKey(name("k1"))));
+    assert_says(&send(world, "s", create("k2")), "approval");
+}
+
+#[test]
+fn the_portal_and_the_role_support_need_version_4() {
+    let world = &mut World::at_version(3, &[]);
+    assert_says(&send(world, "s", link("acme")), "cluster version 4");
+    assert_says(
+        &world.token(("ann", AdminRole::Admin), "t", AdminRole::Support),
+        "cluster version 4",
+    );
+}

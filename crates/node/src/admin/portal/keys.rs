@@ -1,0 +1,120 @@
+//! A customer's own keys in the portal.
+
+use super::read;
+use super::visitor::Visitor;
+use crate::admin::changes::random;
+use crate::admin::keys::{new_secret, overlap_of};
+use crate::admin::listings::SLICE_ROWS;
+use crate::admin::problem::{self, Problem};
+use crate::admin::resources::rows;
+use axum::Json;
+use axum::body::Body;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tollgate_api::catalog::RotateKey;
+use tollgate_core::base::ids::Slot;
+use tollgate_core::model::account::Environment;
+use tollgate_core::model::credential;
+use tollgate_core::model::key_details::LABEL_BYTES_MAX;
+use tollgate_core::protocol::portal::{PortalArea, PortalChange};
+
+/// Lists the keys that are not revoked. A session that only shows usage needs them too, for limits per key.
+pub(super) async fn list(visitor: Visitor) -> Result<Json<Value>, Problem> {
+    visitor
+        .require(PortalArea::Keys)
+        .or_else(|_| visitor.require(PortalArea::Usage))?;
+    let ledger = &visitor.state.ledger;
+    let own: Vec<_> = ledger
+        .read()
+        .portal_keys(&visitor.grant.customer)
+        .filter(|key| key.revoked_at.is_none())
+        .cloned()
+        .collect();
+    let mut keys = Vec::new();
+    for slice in own.chunks(SLICE_ROWS) {
+        keys.extend(slice.iter().map(|key| {
+            let key = rows::key(&ledger.read(), key);
+            json!({
+                "id": key.id, "kind": key.kind, "name": key.name, "license": key.license,
+                "environment": key.environment, "suspended": key.suspended, "terms": key.terms,
+                "last_used_ms": key.last_used_ms,
+            })
+        }));
+        tokio::task::yield_now().await;
+    }
+    Ok(Json(json!({ "keys": keys })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OwnKey {
+    name: Option<String>,
+}
+
+pub(super) async fn create(
+    visitor: Visitor,
+    Path(id): Path<String>,
+    body: Body,
+) -> Result<(StatusCode, Json<Value>), Problem> {
+    let license = visitor.own_license(PortalArea::Keys, &id)?;
+    let OwnKey { name } = read(body).await?;
+    if name
+        .as_ref()
+        .is_some_and(|it| it.len() > LABEL_BYTES_MAX || it.contains(char::is_control))
+    {
+        return Err(problem::malformed(format!(
+            "the name must be one line of at most {LABEL_BYTES_MAX} bytes"
+        )));
+    }
+    let key = credential::key_id(Slot::of(visitor.grant.customer.as_str()), &random::<16>()?);
+    let (composed, mac) = new_secret(&visitor.state, Environment::Live, &key)?;
+    visitor
+        .change(PortalChange::CreateKey {
+            license,
+            key,
+            mac,
+            name,
+        })
+        .await?;
+    Ok((StatusCode::CREATED, shown_once(&composed)))
+}
+
+pub(super) async fn rotate(
+    visitor: Visitor,
+    Path(id): Path<String>,
+    body: Body,
+) -> Result<Json<Value>, Problem> {
+    let key = visitor.own_key(PortalArea::Keys, &id)?;
+    let overlap_ms = overlap_of(&read::<RotateKey>(body).await?)?;
+    let environment = visitor
+        .state
+        .ledger
+        .read()
+        .catalog()
+        .key(&id)
+        .map_or(Environment::Live, |it| it.environment);
+    let (composed, mac) = new_secret(&visitor.state, environment, &key)?;
+    visitor
+        .change(PortalChange::RotateKey {
+            key,
+            mac,
+            overlap_ms,
+        })
+        .await?;
+    Ok(shown_once(&composed))
+}
+
+pub(super) async fn revoke(
+    visitor: Visitor,
+    Path(id): Path<String>,
+) -> Result<Json<Value>, Problem> {
+    let key = visitor.own_key(PortalArea::Keys, &id)?;
+    visitor.change(PortalChange::RevokeKey(key)).await?;
+    Ok(Json(json!({ "key": id })))
+}
+
+fn shown_once(composed: &credential::Composed) -> Json<Value> {
+    Json(json!({ "key": composed.key, "credential": composed.text }))
+}
