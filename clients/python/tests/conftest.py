@@ -45,8 +45,12 @@ def edge(tmp_path_factory):
             while (line := dev.stdout.readline()) not in ("}\n", ""):
                 printed += line
             key = until(lambda: create_key("acme-shop"))
+            greeting = json.loads(printed + "}")
             yield SimpleNamespace(
-                url="http://" + json.loads(printed + "}")["http"],
+                url="http://" + greeting["http"],
+                admin_url="https://localhost:" + greeting["admin"].split(":")[-1],
+                admin_token=greeting["console"].split("#token=")[1],
+                ca=str(options["cwd"] / ".tollgate/tls/ca.pem"),
                 key=key["credential"],
                 key_id=key["key"],
                 test_key=until(lambda: create_key("acme-shop", "--environment", "test"))["credential"],

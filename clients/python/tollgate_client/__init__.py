@@ -1,11 +1,15 @@
-"""A client of Tollgate's edge, and ASGI middleware that asks the edge about every request."""
+"""Clients of Tollgate's edge and admin API, and ASGI middleware that asks the edge about every request."""
 
+from .admin import Admin, AdminError, ApprovalPending
 from .admission import Caller, HttpRequest
 from .asgi import TollgateMiddleware, caller_of
 from .client import Client, EdgeError, EdgeUnreachable, TollgateError
 from .messages import Decision, Entitlements, Extended, Limit, Reserved, ReserveFields, Settled
 
 __all__ = [
+    "Admin",
+    "AdminError",
+    "ApprovalPending",
     "Caller",
     "Client",
     "Decision",

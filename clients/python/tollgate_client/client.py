@@ -17,7 +17,7 @@ _REPEATED = ("/problems/reservation-unreachable", "/problems/report-unconfirmed"
 
 
 class TollgateError(Exception):
-    """A call to the edge failed. The message never contains a credential."""
+    """A call failed. The message never contains a credential."""
 
 
 class EdgeUnreachable(TollgateError):

@@ -5,7 +5,7 @@ import type * as api from './messages.js';
 export const PROBLEM_JSON = 'application/problem+json';
 
 /** The longest delay that timers support. */
-const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+export const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
 /** The problems after which a call is safe to repeat, and may then succeed. */
 const REPEATED: unknown[] = ['/problems/reservation-unreachable', '/problems/report-unconfirmed'];

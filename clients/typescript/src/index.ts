@@ -1,3 +1,5 @@
+export { Admin, AdminError, ApprovalPending } from './admin.js';
+export type * from './admin-messages.js';
 export { callerOf } from './admission.js';
 export type { Caller, HttpRequest, MiddlewareOptions } from './admission.js';
 export { Client, EdgeError, EdgeUnreachable } from './client.js';

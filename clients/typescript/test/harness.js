@@ -49,11 +49,13 @@ export async function startEdge() {
       );
       return done.status === 0 && JSON.parse(done.stdout);
     });
-  const url = `http://${JSON.parse(printed).http}`;
+  const greeting = JSON.parse(printed);
+  const url = `http://${greeting.http}`;
+  const admin = { url: `http://${greeting.admin}`, token: greeting.console.split('#token=')[1] };
   const { credential: key, key: keyId } = await createKey('acme-shop');
   const signing = await createKey('acme-shop', '--signing', 'hmac-sha256');
   const { credential: testKey } = await createKey('acme-shop', '--environment', 'test');
-  return { url, key, keyId, testKey, signing, suspended: (await createKey('acme-suspended')).credential };
+  return { url, admin, key, keyId, testKey, signing, suspended: (await createKey('acme-suspended')).credential };
 }
 
 /** Serves a listener until the test ends, and returns its URL. */

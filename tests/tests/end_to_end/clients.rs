@@ -26,15 +26,17 @@ fn the_typescript_client_passes_its_tests() {
     }
     let dir = tempfile::tempdir().unwrap();
     must_succeed(Command::new(root().join(".ci/build-typescript-client")).arg(dir.path()));
-    let report = must_succeed(
-        Command::new("node")
-            .args(["--test-reporter=tap", "test/client.test.js"])
-            .current_dir(dir.path())
-            .env(
-                "TOLLGATE_CATALOG",
-                root().join("clients/testdata/catalog.toml"),
-            )
-            .env("TOLLGATE_BIN", PROGRAM),
-    );
-    assert!(report.contains("\nok 1 "), "no test ran: {report}");
+    for file in ["test/client.test.js", "test/admin.test.js"] {
+        let report = must_succeed(
+            Command::new("node")
+                .args(["--test-reporter=tap", file])
+                .current_dir(dir.path())
+                .env(
+                    "TOLLGATE_CATALOG",
+                    root().join("clients/testdata/catalog.toml"),
+                )
+                .env("TOLLGATE_BIN", PROGRAM),
+        );
+        assert!(report.contains("\nok 1 "), "no test ran: {report}");
+    }
 }

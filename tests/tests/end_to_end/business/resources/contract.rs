@@ -1,7 +1,8 @@
-//! Checks the admin API against its own OpenAPI document, with PyPI's schemathesis.
+//! Checks the admin API against its own OpenAPI document, with PyPI's schemathesis and
+//! openapi-python-client.
 
 use super::Dev;
-use crate::tools::{self, root};
+use crate::tools::{self, must_succeed, root};
 
 #[test]
 fn schemathesis_finds_no_server_error_and_no_broken_contract() {
@@ -45,5 +46,27 @@ fn schemathesis_finds_no_server_error_and_no_broken_contract() {
     assert!(
         customers["customers"].as_array().unwrap().len() > 2,
         "{customers}"
+    );
+}
+
+#[test]
+fn a_generated_python_client_works() {
+    if tools::is_missing("openapi-client") {
+        return;
+    }
+
+    let dev = Dev::start();
+    std::fs::write(
+        dev.dir.path().join("openapi.json"),
+        dev.api.get("/openapi.json").to_string(),
+    )
+    .unwrap();
+    must_succeed(
+        tools::python("openapi-client")
+            .arg(root().join("tests/tools/openapi-client/calls.py"))
+            .arg(format!("http://{}", dev.api.address))
+            .env("TOLLGATE_TOKEN", &dev.api.token)
+            .env("no_proxy", "*")
+            .current_dir(dev.dir.path()),
     );
 }
