@@ -59,6 +59,18 @@ nodes:
     keep: 48
     # The age public keys to which backups are encrypted.
     recipients: []
+  # The customer portal. `url` turns it on, and adds the Service RELEASE-portal for your Ingress with TLS.
+  portal:
+    # Where customers reach it, such as https://portal.example.com.
+    url: ""
+    name: ""
+    # Such as "#0f766e".
+    color: ""
+    # The text of an SVG file, as from --set-file nodes.portal.logo=logo.svg.
+    logo: ""
+    # The origins that a return_url may have.
+    returnOrigins: []
+    maxKeys: 10
   # Further settings, such as {name: TOLLGATE_NODE__STORAGE__CACHE_MIB, value: "256"}.
   env: []
   resources:
@@ -82,10 +94,14 @@ edges:
   grpc: false
   # If this is set, port 8080 is a reverse proxy for the API at this URL.
   upstream: ""
-  # The Service RELEASE-proxy, which has only that port. It is the only one that may be public.
+  # The Service RELEASE-proxy, which has only that port. No other Service of the edges may be public.
   proxyService:
     type: ClusterIP
     annotations: {}
+  # Whether to write every refusal, and this share of the allowed requests, to standard output.
+  decisionLog:
+    enabled: false
+    allowed: 0.01
   # Further settings, such as {name: TOLLGATE_EDGE__HTTP__TRUSTED_PROXIES, value: '["10.0.0.0/8"]'}.
   env: []
   resources:

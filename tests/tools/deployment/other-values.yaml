@@ -13,7 +13,15 @@ nodes:
   nodeSelector: {disk: ssd}
   tolerations: [{key: dedicated, operator: Exists}]
   podAnnotations: {prometheus.io/port: "7300"}
+  portal:
+    url: https://portal.example.com
+    name: The "Orders" API & more
+    color: "#0f766e"
+    logo: <svg xmlns="http://www.w3.org/2000/svg"/>
+    returnOrigins: [https://app.example.com]
+    maxKeys: 0
 edges:
+  decisionLog: {enabled: true, allowed: 1}
   replicas: 1
   grpc: true
   upstream: http://api:3000

@@ -23,6 +23,12 @@ data:
     listen = "0.0.0.0:8080"
     upstream = {{ quote . }}
     {{- end }}
+    {{- if ($.Values.edges.decisionLog).enabled }}
+
+    [decision_log]
+    to = "-"
+    allowed = {{ dig "allowed" 0.01 $.Values.edges.decisionLog }}
+    {{- end }}
 
     [edge]
     cluster = {{ quote $.Values.cluster }}

@@ -22,6 +22,9 @@ spec:
       annotations:
         # An edge reads its file only at the start, so a new upstream has to restart it.
         checksum/upstream: {{ sha256sum .Values.edges.upstream | quote }}
+        {{- if (.Values.edges.decisionLog).enabled }}
+        checksum/decision-log: {{ sha256sum (toJson .Values.edges.decisionLog) | quote }}
+        {{- end }}
         {{- with .Values.edges.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

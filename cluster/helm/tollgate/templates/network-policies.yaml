@@ -14,6 +14,9 @@ spec:
   ingress:
     # These ports need a certificate or a token. Embedded edges and administrators may be anywhere.
     - ports: [{port: 7100, protocol: UDP}, {port: 7200}]
+    {{- if (.Values.nodes.portal).url }}
+    - ports: [{port: 7400}]
+    {{- end }}
     {{- with $policy.monitoring }}
     - ports: [{port: 7300}]
       from: {{ toJson . }}

@@ -1,4 +1,5 @@
 {{- $name := include "tollgate.name" . -}}
+{{- $portal := .Values.nodes.portal | default dict -}}
 # One file for each pod. A change of the ids restarts no pod, because a rolling restart during the
 # replacement of a node would cost the cluster its majority.
 apiVersion: v1
@@ -7,6 +8,9 @@ metadata:
   name: {{ $name }}-node
   labels: {{- include "tollgate.labels" (list . "node") | nindent 4 }}
 data:
+  {{- with $portal.logo }}
+  logo.svg: {{ toJson . }}
+  {{- end }}
   {{- range $ordinal, $id := .Values.nodes.ids }}
   {{- /* A restore needs the same complete list of members in every file. */}}
   {{- $isAdded := and (not $.Values.nodes.paused) (has (toString (int64 $id)) (toStrings $.Values.nodes.added)) }}
@@ -19,6 +23,23 @@ data:
     quic = "0.0.0.0:7100"
     admin = "0.0.0.0:7200"
     metrics = "0.0.0.0:7300"
+    {{- if $portal.url }}
+    portal = "0.0.0.0:7400"
+
+    [portal]
+    url = {{ toJson $portal.url }}
+    return_origins = {{ toJson ($portal.returnOrigins | default list) }}
+    max_keys = {{ int64 (dig "maxKeys" 10 $portal) }}
+    {{- with $portal.name }}
+    name = {{ toJson . }}
+    {{- end }}
+    {{- with $portal.color }}
+    color = {{ toJson . }}
+    {{- end }}
+    {{- if $portal.logo }}
+    logo = "logo.svg"
+    {{- end }}
+    {{- end }}
 
     [tls]
     ca = "../tls/ca.pem"

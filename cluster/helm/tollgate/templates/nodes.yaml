@@ -1,8 +1,10 @@
 {{- $name := include "tollgate.name" . -}}
 {{- $node := list . "node" -}}
+{{- $portal := .Values.nodes.portal | default dict -}}
 {{- $annotations := deepCopy (.Values.nodes.podAnnotations | default dict) -}}
-{{- /* A node reads its file only at the start, so other backup settings have to restart it. */ -}}
+{{- /* A node reads its file only at the start, so other backup or portal settings have to restart it. */ -}}
 {{- with include "tollgate.backup" . }}{{ $_ := set $annotations "checksum/backup" (sha256sum .) }}{{ end -}}
+{{- if $portal.url }}{{ $_ := set $annotations "checksum/portal" (sha256sum (toJson $portal)) }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -42,6 +44,9 @@ spec:
             - {name: quic, containerPort: 7100, protocol: UDP}
             - {name: admin, containerPort: 7200}
             - {name: metrics, containerPort: 7300}
+            {{- if $portal.url }}
+            - {name: portal, containerPort: 7400}
+            {{- end }}
           # A node with much data may need minutes to verify it and replay its log.
           startupProbe:
             httpGet: {path: /livez, port: metrics}
@@ -73,6 +78,18 @@ spec:
     - {name: quic, port: 7100, protocol: UDP}
     - {name: admin, port: 7200}
     - {name: metrics, port: 7300}
+{{- if $portal.url }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-portal
+  labels: {{- include "tollgate.labels" $node | nindent 4 }}
+spec:
+  selector: {{- include "tollgate.labels" $node | nindent 4 }}
+  ports:
+    - {name: portal, port: 7400}
+{{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
