@@ -272,8 +272,10 @@ pub(crate) fn against_a_running_cluster(cluster: &Cluster) {
     assert_eq!(made.exit(), Exit::Ok, "{made}");
     let as_ann = |words: &[&str]| ended(&[words, &["--role", "viewer", "--admin", "ann"]].concat());
     assert_eq!(as_ann(&["status"]).exit(), Exit::Ok);
-    as_ann(&["key", "revoke", "any", "--reason", "x"])
-        .fails(Exit::Failed, &["role operator or admin", "viewer/ann"]);
+    as_ann(&["key", "revoke", "any", "--reason", "x"]).fails(
+        Exit::Failed,
+        &["role operator or support or admin", "viewer/ann"],
+    );
 
     // Certificates of another cluster, and of another role.
     let words = [

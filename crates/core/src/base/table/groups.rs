@@ -15,9 +15,12 @@ pub(crate) trait Grouped {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupOrder(KeyOrder);
 
-impl<K: Ord + Clone + Hash, V: Hash + Grouped> Table<K, V> {
+impl<K: Ord + Clone + Hash, V: Hash> Table<K, V> {
     /// Writes a record, and adds it to `groups` if it is new.
-    pub(crate) fn put_grouped(&mut self, groups: &mut GroupOrder, key: &K, value: V) {
+    pub(crate) fn put_grouped(&mut self, groups: &mut GroupOrder, key: &K, value: V)
+    where
+        V: Grouped,
+    {
         let cursor = (!self.contains(key)).then(|| self.behind(groups, value.group(), Some(key)));
         self.put(key.clone(), value);
         if let Some((cursor, place)) = cursor.zip(self.place_of(key)) {
@@ -31,7 +34,10 @@ impl<K: Ord + Clone + Hash, V: Hash + Grouped> Table<K, V> {
         groups: &'a GroupOrder,
         group: &'a V::Group,
         after: Option<&K>,
-    ) -> impl Iterator<Item = &'a V> + use<'a, K, V> {
+    ) -> impl Iterator<Item = &'a V> + use<'a, K, V>
+    where
+        V: Grouped,
+    {
         let places = groups
             .0
             .between(self.behind(groups, group, after), groups.0.end());
@@ -41,7 +47,10 @@ impl<K: Ord + Clone + Hash, V: Hash + Grouped> Table<K, V> {
     }
 
     /// The position behind a key of a group, or the start of the group.
-    fn behind(&self, groups: &GroupOrder, group: &V::Group, key: Option<&K>) -> Cursor {
+    fn behind(&self, groups: &GroupOrder, group: &V::Group, key: Option<&K>) -> Cursor
+    where
+        V: Grouped,
+    {
         groups.0.seek(|place| {
             let entry = self.entries.get(place);
             (entry.value.group(), Some(&entry.key)) <= (group, key)

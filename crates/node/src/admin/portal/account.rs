@@ -80,7 +80,10 @@ pub(super) async fn statements(
     let mut page = statements::of_license(visitor.state, &license, paging).await?;
     for statement in &mut page.statements {
         statement.closed = None;
-        statement.adjustments.iter_mut().for_each(|it| it.by = None);
+        for adjustment in &mut statement.adjustments {
+            adjustment.by = None;
+            adjustment.reason.clear();
+        }
     }
     Ok(Json(page))
 }

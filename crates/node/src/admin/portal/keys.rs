@@ -15,10 +15,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tollgate_api::catalog::RotateKey;
 use tollgate_core::base::ids::Slot;
-use tollgate_core::model::account::Environment;
+use tollgate_core::ledger::Ledger;
+use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::credential;
 use tollgate_core::model::key_details::LABEL_BYTES_MAX;
 use tollgate_core::protocol::portal::{PortalArea, PortalChange};
+
+/// The most keys in the list.
+const LISTED_MAX: usize = 2000;
 
 /// Lists the keys that are not revoked. A session that only shows usage needs them too, for limits per key.
 pub(super) async fn list(visitor: Visitor) -> Result<Json<Value>, Problem> {
@@ -26,25 +30,53 @@ pub(super) async fn list(visitor: Visitor) -> Result<Json<Value>, Problem> {
         .require(PortalArea::Keys)
         .or_else(|_| visitor.require(PortalArea::Usage))?;
     let ledger = &visitor.state.ledger;
-    let own: Vec<_> = ledger
+    let licenses: Vec<_> = ledger
         .read()
-        .portal_keys(&visitor.grant.customer)
-        .filter(|key| key.revoked_at.is_none())
-        .cloned()
+        .catalog()
+        .licenses_of(&visitor.grant.customer)
+        .map(|it| it.id.clone())
         .collect();
     let mut keys = Vec::new();
-    for slice in own.chunks(SLICE_ROWS) {
-        keys.extend(slice.iter().map(|key| {
-            let key = rows::key(&ledger.read(), key);
-            json!({
-                "id": key.id, "kind": key.kind, "name": key.name, "license": key.license,
-                "environment": key.environment, "suspended": key.suspended, "terms": key.terms,
-                "last_used_ms": key.last_used_ms,
-            })
-        }));
-        tokio::task::yield_now().await;
+    for license in &licenses {
+        let mut after = None;
+        while keys.len() <= LISTED_MAX {
+            after = list_slice(&ledger.read(), license, after.as_ref(), &mut keys);
+            tokio::task::yield_now().await;
+            if after.is_none() {
+                break;
+            }
+        }
     }
-    Ok(Json(json!({ "keys": keys })))
+    let more = keys.len() > LISTED_MAX;
+    keys.truncate(LISTED_MAX);
+    Ok(Json(json!({ "keys": keys, "more": more })))
+}
+
+/// Adds the next keys of a license to `listed`, and returns the last id that it has looked at.
+fn list_slice(
+    ledger: &Ledger,
+    license: &Name,
+    after: Option<&Name>,
+    listed: &mut Vec<Value>,
+) -> Option<Name> {
+    let slice: Vec<_> = ledger
+        .catalog()
+        .keys_of(license, after)
+        .take(SLICE_ROWS)
+        .collect();
+    let live = slice.iter().filter(|key| key.revoked_at.is_none());
+    // OAuth clients and the like are the seller's to manage.
+    let own = live
+        .map(|key| rows::key(ledger, key))
+        .filter(|key| key.caller.is_none());
+    listed.extend(own.map(|key| {
+        json!({
+            "id": key.id, "kind": key.kind, "name": key.name, "license": key.license,
+            "environment": key.environment, "suspended": key.suspended, "terms": key.terms,
+            "last_used_ms": key.last_used_ms,
+        })
+    }));
+    slice.last().map(|key| key.id.clone())
 }
 
 #[derive(Deserialize)]

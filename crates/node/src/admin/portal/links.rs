@@ -1,6 +1,6 @@
 //! Creates links to the portal, and opens and closes their sessions.
 
-use super::visitor::{Visitor, new_token, not_signed_in};
+use super::visitor::{PortalCounter, Visitor, new_token, not_signed_in};
 use crate::admin::AdminState;
 use crate::admin::access;
 use crate::admin::changes::{About, external_id, judged, name, random, read, submit};
@@ -23,7 +23,9 @@ use tollgate_core::protocol::portal::{PortalArea, PortalChange, PortalGrant};
 /// The link works once and expires within minutes, so create it when the customer asks for the portal.
 /// Every request gets a new link.
 #[utoipa::path(post, path = "/admin/v1/portal-sessions", tag = "customers", request_body = NewPortalSession,
-    responses((status = 201, description = "The link.", body = PortalLink)))]
+    responses((status = 201, description = "The link.", body = PortalLink),
+        (status = 429, description = "This customer has had too many links in this minute.",
+            body = tollgate_api::common::Problem, content_type = "application/problem+json")))]
 pub(super) async fn create(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
@@ -69,6 +71,10 @@ pub(super) async fn create(
     let usual =
         (!headers.contains_key("x-tollgate-reason")).then(|| "a link to the portal".to_owned());
     let about = About::new(&caller, &headers, request.reason.or(usual))?;
+    state
+        .portal
+        .requests
+        .count_now(PortalCounter::Links(grant.customer.clone()))?;
 
     let now = access::now(&state.ledger.read());
     let id = name(

@@ -20,6 +20,8 @@ use tollgate_core::protocol::portal::{PortalArea, PortalChange, PortalGrant, Por
 const TOKEN_PREFIX: &str = "tgportal_";
 /// The most requests of one customer at one node in a minute. Some of them reach every edge.
 const REQUESTS_PER_MINUTE_MAX: u32 = 1200;
+/// The same for new links, so that one customer's sessions cannot push out those of the others.
+const LINKS_PER_MINUTE_MAX: u32 = 60;
 /// The requests of at least this many customers are counted.
 const COUNTED_CUSTOMERS: usize = 4096;
 
@@ -52,19 +54,35 @@ pub(super) fn not_signed_in() -> Problem {
     problem
 }
 
-/// For each recent customer, a minute and the requests in it.
-pub(super) struct RequestCounts(Mutex<RecentMap<Name, (u64, u32)>>);
+/// What a request counts towards.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum PortalCounter {
+    Requests(Name),
+    Links(Name),
+    UnknownTokens,
+}
+
+/// For each recent counter, a minute and the requests in it.
+pub(super) struct RequestCounts(Mutex<RecentMap<PortalCounter, (u64, u32)>>);
 
 impl RequestCounts {
     pub(super) fn new() -> Self {
         Self(Mutex::new(RecentMap::new(COUNTED_CUSTOMERS)))
     }
 
-    fn count(&self, customer: &Name, minute: u64) -> Result<(), Problem> {
+    pub(super) fn count_now(&self, counter: PortalCounter) -> Result<(), Problem> {
+        self.count(counter, clock::mono().0 / 60_000)
+    }
+
+    fn count(&self, counter: PortalCounter, minute: u64) -> Result<(), Problem> {
+        let most = match counter {
+            PortalCounter::Links(_) => LINKS_PER_MINUTE_MAX,
+            PortalCounter::Requests(_) | PortalCounter::UnknownTokens => REQUESTS_PER_MINUTE_MAX,
+        };
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let counted = counts.get_or_insert_with(customer.clone(), || (minute, 0));
+        let counted = counts.get_or_insert_with(counter, || (minute, 0));
         let before = if counted.0 == minute { counted.1 } else { 0 };
-        if before >= REQUESTS_PER_MINUTE_MAX {
+        if before >= most {
             return Err(Problem::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 "/problems/busy",
@@ -109,18 +127,20 @@ impl Visitor {
         let session = parts
             .and_then(|(id, _)| Name::new(id).ok())
             .ok_or_else(not_signed_in)?;
-        // The previous request may have gone to another node.
-        catch_up(&*state.consensus).await?;
-        let grant = {
+        let look = || {
             let ledger = state.ledger.read();
             let found = ledger.portal_session(&session, access::now(&ledger));
             let valid = found.filter(|it| it.is_open == is_open && it.secret == secret_of(token));
-            valid.ok_or_else(not_signed_in)?.grant.clone()
+            valid.map(|it| it.grant.clone())
         };
-        state
-            .portal
-            .requests
-            .count(&grant.customer, clock::mono().0 / 60_000)?;
+        // This comes first, so that nobody can make the node ask the leader without bounds.
+        let counted = look().map_or(PortalCounter::UnknownTokens, |it| {
+            PortalCounter::Requests(it.customer)
+        });
+        state.portal.requests.count_now(counted)?;
+        // The previous request may have gone to another node.
+        catch_up(&*state.consensus).await?;
+        let grant = look().ok_or_else(not_signed_in)?;
         Ok(Self {
             state,
             session,
@@ -191,7 +211,14 @@ mod tests {
     #[test]
     fn a_busy_customer_waits_for_the_next_minute_and_holds_up_nobody_else() {
         let counts = RequestCounts::new();
-        let passes = |customer, minute| counts.count(&Name::new(customer).unwrap(), minute).is_ok();
+        let passes = |customer, minute| {
+            counts
+                .count(
+                    PortalCounter::Requests(Name::new(customer).unwrap()),
+                    minute,
+                )
+                .is_ok()
+        };
         assert!((0..REQUESTS_PER_MINUTE_MAX).all(|_| passes("busy", 7)));
         assert_eq!(
             [passes("busy", 7), passes("other", 7), passes("busy", 8)],

@@ -30,10 +30,10 @@ pub(super) fn routes() -> Routes {
 
 /// The license of a caller. Fails if there is no such caller.
 async fn license_of(state: &AdminState, caller: &NamedCaller) -> Result<License, Problem> {
+    // The text is not repeated, because it may be a whole key.
     let what = match caller {
-        NamedCaller::License(id) => format!("license {id}"),
-        // The text is not repeated, because it may be an imported key.
-        NamedCaller::Key(_) => "key with this id".to_owned(),
+        NamedCaller::License(_) => "license with this id",
+        NamedCaller::Key(_) => "key with this id",
     };
     let look = |catalog: &Catalog| {
         let id = match caller {

@@ -43,8 +43,22 @@ scopes = ["export"]
 limit = [{ name = "calls", quota = 10000, window = "open" }]
 "#;
 
-/// Sends one request with a bearer token. `start` is its method and target.
+/// Sends a request with a bearer token. `start` is its method and target. On a busy machine a leader may
+/// not hear from its majority in time, and the answer then asks for the request to be repeated.
 fn send(address: SocketAddr, token: &str, start: &str, headers: &[&str], body: &Value) -> Response {
+    until(start, || {
+        let response = send_once(address, token, start, headers, body);
+        (response.status != 503).then_some(response)
+    })
+}
+
+fn send_once(
+    address: SocketAddr,
+    token: &str,
+    start: &str,
+    headers: &[&str],
+    body: &Value,
+) -> Response {
     let body = if body.is_null() {
         String::new()
     } else {

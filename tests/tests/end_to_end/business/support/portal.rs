@@ -116,6 +116,10 @@ fn no_route_shows_or_changes_another_customer() {
         &format!("PATCH /keys/{own}"),
         &json!({ "metadata": { "note": "internal" } }),
     );
+    desk.cluster.done(
+        "statement adjust --license acme-main --period current --meter requests --units 1 \
+         --reason internal",
+    );
     desk.cluster
         .done("statement close --license acme-main --period current --reason internal");
     let acme = json!({ "customer": "acme" });
@@ -220,6 +224,39 @@ fn no_route_shows_or_changes_another_customer() {
     // The last route has closed the session.
     browser.ask("GET /me").problem(401);
     assert_eq!(desk.get("/keys?customer=globex"), before);
+}
+
+#[test]
+fn a_customer_undoes_no_suspension_and_gets_no_endless_links() {
+    let desk = Desk::start();
+    let (acme, key) = (json!({ "customer": "acme" }), text(&desk.acme["key"]));
+    let (browser, create) = (
+        Browser::signed_in(&desk, &acme),
+        "POST /licenses/acme-main/keys",
+    );
+    desk.admin(200, &format!("POST /keys/{key}/suspend"), &json!({}));
+    browser.ask(create).problem(403);
+    browser
+        .ask(&format!("POST /keys/{key}/revoke"))
+        .problem(403);
+    desk.admin(200, &format!("POST /keys/{key}/revoke"), &json!({}));
+    assert_eq!(browser.ask(create).status, 201);
+    desk.admin(
+        200,
+        "PATCH /licenses/acme-main",
+        &json!({ "status": "cancelled" }),
+    );
+    browser.ask(create).problem(403);
+
+    let (node, token) = (
+        desk.cluster.admin_address(1),
+        text(&desk.token["credential"]),
+    );
+    assert!(
+        (0..500)
+            .any(|_| send(node, token, "POST /admin/v1/portal-sessions", &[], &acme).status == 429)
+    );
+    Browser::signed_in(&desk, &json!({ "customer": "globex" }));
 }
 
 #[test]

@@ -114,7 +114,7 @@ fn refusals_come_from_all_edges_and_are_explained_without_a_secret() {
 
     desk.cluster
         .command("explain --license nobody")
-        .fails(Exit::NotFound, &["license nobody"]);
+        .fails(Exit::NotFound, &["license with this id"]);
     let whole = desk.admin(400, "POST /explain", &json!({ "key": key["credential"] }));
     assert!(!whole.to_string().contains(text(&key["credential"])));
     desk.admin(
@@ -210,6 +210,19 @@ fn support_finds_and_manages_customers_and_nothing_else() {
         403,
         "POST /tokens",
         &json!({ "name": "more", "role": "admin", "lifetime_ms": 60_000 }),
+    );
+    desk.admin(
+        403,
+        "POST /tokens",
+        &json!({ "name": "more", "role": "support", "lifetime_ms": 60_000 }),
+    );
+    let other = desk
+        .cluster
+        .done("token create --name other --role support --reason test");
+    desk.admin(
+        403,
+        &format!("POST /tokens/{}/revoke", text(&other["id"])),
+        &json!({}),
     );
     // A route that the role may use complains about the missing body instead.
     let own = [

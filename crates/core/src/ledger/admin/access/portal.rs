@@ -9,7 +9,7 @@ use crate::base::tagged::Tagged;
 use crate::base::time::LedgerTime;
 use crate::ledger::admin::{AdminLayer, keys, upsert};
 use crate::model::account::{Environment, Name};
-use crate::model::catalog::{Key, SecretMac};
+use crate::model::catalog::{Key, LicenseStatus, SecretMac};
 use crate::model::key_details::KeyKind;
 use crate::model::labels::LabelOwner;
 use crate::protocol::access::{AccessReply, ResourceKind};
@@ -29,6 +29,7 @@ const REMOVED_AT_ONCE: usize = 16;
 const NEW_SECRETS_MAX: u32 = 100;
 /// The portal creates no key for a customer that has had this many, because revoked keys are kept.
 const KEYS_EVER_MAX: usize = 2000;
+const SUSPENDED: &str = "the API's provider has suspended a key: contact them";
 
 impl AdminLayer {
     /// A portal session, unless it has ended by `now` or the token that created it was revoked.
@@ -44,7 +45,7 @@ impl AdminLayer {
     }
 
     /// The keys that a customer manages in the portal. OAuth clients and the like are the seller's to manage.
-    pub fn portal_keys<'a>(&'a self, customer: &Name) -> impl Iterator<Item = &'a Key> + use<'a> {
+    fn portal_keys<'a>(&'a self, customer: &Name) -> impl Iterator<Item = &'a Key> + use<'a> {
         let licenses = self.catalog.licenses_of(customer);
         let keys = licenses.flat_map(|license| self.catalog.keys_of(&license.id, None));
         keys.filter(|key| !self.is_declared(&key.id))
@@ -145,6 +146,7 @@ pub(super) fn apply(
                 .map(|it| &it.customer);
             require_own(&session, owner, "such license")?;
             count_new_secret(ledger, &mut session)?;
+            require_not_barred(ledger, license)?;
             require_room(ledger, &session.grant)?;
             require(
                 ledger.catalog.key(key.as_str()).is_none(),
@@ -175,6 +177,10 @@ pub(super) fn apply(
         }
         PortalChange::RevokeKey(key) => {
             require_own_key(ledger, &session, key)?;
+            require(
+                !ledger.catalog.key_details(key.as_str()).suspended,
+                SUSPENDED,
+            )?;
             keys::revoke(ledger, command, key)
         }
     };
@@ -221,8 +227,18 @@ fn create(
 }
 
 fn make_room(ledger: &mut AdminLayer) {
-    let is_full =
-        ledger.access.len() >= SESSIONS_MAX && ledger.portal_sessions().count() >= SESSIONS_MAX;
+    // Sessions come last in the table, and the other records are far fewer to count.
+    let others = || {
+        ledger
+            .access
+            .range(..AccessKey::Portal(Name::least()))
+            .count()
+    };
+    let is_full = ledger
+        .access
+        .len()
+        .checked_sub(SESSIONS_MAX)
+        .is_some_and(|beyond| beyond >= others());
     let oldest = ledger.portal_sessions().take(REMOVED_AT_ONCE);
     let ended = oldest.filter(|(_, session)| is_full || session.expires <= ledger.time());
     for key in ended.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
@@ -271,6 +287,25 @@ fn count_new_secret(ledger: &AdminLayer, session: &mut PortalSession) -> Result<
     require(
         session.new_secrets <= NEW_SECRETS_MAX,
         "this session has created or rotated too many keys: open the portal again",
+    )
+}
+
+/// A new key must not undo the seller's suspension of another.
+fn require_not_barred(ledger: &AdminLayer, license: &Name) -> Result<(), AdminReply> {
+    let catalog = &ledger.catalog;
+    let status = catalog.license(license.as_str()).map(|it| it.status);
+    require(
+        status != Some(LicenseStatus::Cancelled),
+        "this license is cancelled",
+    )?;
+    let is_suspended =
+        |key: &Key| key.revoked_at.is_none() && catalog.key_details(key.id.as_str()).suspended;
+    require(
+        !catalog
+            .keys_of(license, None)
+            .take(KEYS_EVER_MAX)
+            .any(is_suspended),
+        SUSPENDED,
     )
 }
 

@@ -82,6 +82,11 @@ pub(super) fn plan(
     creator: &Name,
     new: &NewToken,
 ) -> Result<Token, AdminReply> {
+    if new.caller_role == AdminRole::Support {
+        return Err(
+            AccessReply::Forbidden("the role support may not create tokens".to_owned()).into(),
+        );
+    }
     if new.caller_role != AdminRole::Admin && new.caller_role != new.role {
         let own = new.caller_role.as_str();
         let why = format!("the role {own} may only create tokens of the role {own}");
@@ -180,6 +185,13 @@ pub(super) fn revoke(
     let Some(token) = ledger.token(id) else {
         return AdminReply::NotFound(format!("token {id}").into());
     };
+    // Support tokens are handed out, so those of one person have different holders.
+    if caller_role == AdminRole::Support && token.principal != command.principal {
+        return AccessReply::Forbidden(
+            "a token of the role support may revoke only itself".to_owned(),
+        )
+        .into();
+    }
     let is_own = token.person == ledger.person_of(&command.principal) && token.role == caller_role;
     if caller_role != AdminRole::Admin && !is_own {
         let why = "only an admin may revoke a token of another person or another role";

@@ -1,6 +1,6 @@
 // The overview: traffic and refusals of the last hour, who uses most, and what has happened lately.
 
-import { get } from '../lib/api.js';
+import { describe, get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import * as format from '../lib/format.js';
 import { readNames } from '../lib/names.js';
@@ -15,22 +15,42 @@ import { readMeterOptions } from './plans.js';
 
 const FEED_ROWS = 5;
 
+/**
+ * A ranking makes the node read all licenses. So it is read once a minute, and the page does not wait for it.
+ * @param {import('../lib/api.js').Query} query
+ * @param {() => void} refresh
+ * @returns {() => Summary[] | string} Gives the rows, or says why there are none.
+ */
+function watchRanking(query, refresh) {
+  /** @type {Summary[] | string} */
+  let latest = 'Loading…';
+  let due = 0;
+  return () => {
+    if (performance.now() >= due) {
+      due = performance.now() + format.MINUTE_MS;
+      get('/summaries', { ...query, limit: FEED_ROWS }).then((page) => page.summaries, describe).then((result) => {
+        latest = result;
+        refresh();
+      });
+    }
+    return latest;
+  };
+}
+
 /** @type {Page} */
 export function overviewPage(refresh) {
   let [minutes, meter] = ['60', 'requests'];
+  let busiest = watchRanking({ sort: 'usage', meter }, refresh);
+  const fullest = watchRanking({ sort: 'quota' }, refresh);
   return async () => {
     /** @type {[Traffic, Status, LedgerEvent[], { entries: AuditEntry[] }]} */
     const [traffic, status, events, audit] = await Promise.all([
       get('/traffic'), get('/status'), newestEvents(), readAudit(null, FEED_ROWS),
     ]);
-    const [names, meters, busiest, fullest] = await Promise.all([
-      readNames(events),
-      readMeterOptions(),
-      get('/summaries', { sort: 'usage', meter, limit: FEED_ROWS }),
-      get('/summaries', { sort: 'quota', limit: FEED_ROWS }),
-    ]);
+    const [names, meters] = await Promise.all([readNames(events), readMeterOptions()]);
     const meterPicker = meters.length > 1 && picker('Meter', meters, meter, (value) => {
       meter = value;
+      busiest = watchRanking({ sort: 'usage', meter }, refresh);
       refresh();
     });
     const steps = traffic.steps
@@ -69,9 +89,9 @@ export function overviewPage(refresh) {
         refusals(steps, refused)),
       h('div.columns.even', {},
         card({ title: 'Most usage', about: 'In the last 30 days', actions: meterPicker },
-          ranking(busiest.summaries, ({ units }) => units > 0 && h('span.number', {}, format.number(units), muted(` ${meter}`)), 'No usage yet')),
+          ranking(busiest(), ({ units }) => units > 0 && h('span.number', {}, format.number(units), muted(` ${meter}`)), 'No usage yet')),
         card({ title: 'About to run out', about: `At least ${format.percent(NEARLY_USED, 1)} of a quota is used` },
-          ranking(fullest.summaries, nearlyUsedQuota, 'Nobody is close to a quota')),
+          ranking(fullest(), nearlyUsedQuota, 'Nobody is close to a quota')),
         card({ title: 'Customer events' }, events.length === 0
           ? empty('No events yet', 'Customers appear here when they approach a quota.')
           : h('ul.feed', {}, events.map((event) => eventLine(event, names)))),
@@ -90,11 +110,12 @@ function nearlyUsedQuota({ quota }) {
 
 /**
  * Lists the licenses that have a figure.
- * @param {Summary[]} summaries
+ * @param {Summary[] | string} summaries
  * @param {(summary: Summary) => import('../lib/dom.js').Content} figure
  * @param {string} ifEmpty
  */
 function ranking(summaries, figure, ifEmpty) {
+  if (typeof summaries === 'string') return empty(summaries);
   const lines = summaries.filter(figure).map((row) => row.license && h('li', { key: row.license.id },
     twoLines(licenseLink(row.license.id, row.name), `${row.license.id} · ${row.license.plan}`), figure(row)));
   return lines.length > 0 ? h('ul.feed', {}, lines) : empty(ifEmpty);

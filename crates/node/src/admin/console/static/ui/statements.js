@@ -63,7 +63,7 @@ function showStatement(statement, names) {
   /** @type {(UsageParts & { note?: string, key: number })[]} */
   const lines = [
     ...statement.meters,
-    ...statement.adjustments.map((line) => ({ ...line, note: `Adjustment of ${line.period}: ${line.reason}` })),
+    ...statement.adjustments.map((line) => ({ ...line, note: `Adjustment of ${line.period}${line.reason && `: ${line.reason}`}` })),
   ].map((line, key) => ({ ...line, key }));
   const parts = /** @type {const} */ (['included', 'credits', 'grace', 'overage', 'units']).map((part) => ({
     title: part === 'units' ? 'Total' : format.label(part),
