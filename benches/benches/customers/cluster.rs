@@ -17,7 +17,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Process>,
     pub(crate) edges: Vec<Process>,
     pub(crate) dir: Scratch,
-    local: LocalCluster,
+    pub(crate) local: LocalCluster,
 }
 
 impl Cluster {

@@ -9,6 +9,7 @@
 mod catalog;
 mod cluster;
 mod http;
+mod lists;
 mod load;
 mod options;
 mod process;
@@ -48,6 +49,7 @@ fn run(arguments: &[String]) -> Result<(), Failure> {
             .customers
             .iter()
             .try_for_each(|&customers| traffic::run(&options, customers)),
+        Mode::Lists => lists::run(&options),
         Mode::Sizing => sizing::run(&options),
     }
 }

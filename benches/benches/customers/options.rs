@@ -5,12 +5,12 @@ use crate::catalog::{Limits, Quota};
 use std::path::PathBuf;
 
 pub(crate) const USAGE: &str = "\
-Usage: cargo bench -p tollgate-benches --bench customers -- [traffic | sizing] [OPTIONS]
+Usage: cargo bench -p tollgate-benches --bench customers -- [traffic | sizing | lists] [OPTIONS]
 
-Both modes:
+All modes:
   --binary PATH       The tollgate binary to measure [default: target/release/tollgate]
   --customers N[,N]   Customers, each with a license and a key. Each number gets its own run
-                      [default: 10000 for traffic, 100000,1000000 for sizing]
+                      [default: 10000 for traffic, 100000,1000000 for sizing, 100000 for lists]
   --dir PATH          Where to create the data directories [default: the temporary directory]
   --keep              Keep the data directories and logs
 
@@ -42,6 +42,7 @@ const NUMBER_MAX: u32 = 10_000_000;
 pub(crate) enum Mode {
     Traffic,
     Sizing,
+    Lists,
 }
 
 /// The options that [`USAGE`] describes. Times are in seconds.
@@ -103,6 +104,7 @@ impl Options {
                 "--bench" | "--" => {}
                 "traffic" => options.mode = Mode::Traffic,
                 "sizing" => options.mode = Mode::Sizing,
+                "lists" => options.mode = Mode::Lists,
                 "--binary" => options.binary = value()?.into(),
                 "--customers" => {
                     let counts = value()?.split(',').map(|count| number(name, count, 1));
@@ -140,6 +142,7 @@ impl Options {
         if options.customers.is_empty() {
             options.customers = match options.mode {
                 Mode::Traffic => vec![10_000],
+                Mode::Lists => vec![100_000],
                 Mode::Sizing => vec![100_000, 1_000_000],
             };
         }
