@@ -16,6 +16,7 @@ mod listener;
 pub mod metrics;
 mod problem;
 mod protocol;
+mod repoll;
 mod socket;
 
 pub use listener::{AcceptedConnection, Listener, ListenerLimits, LocalAddr, Slots};

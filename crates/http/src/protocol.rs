@@ -1,5 +1,6 @@
 //! Serves HTTP/1.1 or HTTP/2, whichever the peer speaks, on one connection.
 
+use crate::repoll::repolling;
 use axum::body::Body;
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -48,7 +49,7 @@ impl HttpProtocol {
             let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
             let ended = tokio::select! {
                 biased;
-                ended = connection.as_mut() => ended,
+                ended = repolling(connection.as_mut()) => ended,
                 () = close => {
                     connection.as_mut().graceful_shutdown();
                     connection.await
