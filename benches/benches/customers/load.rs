@@ -64,7 +64,12 @@ pub(crate) struct Load<'a> {
 
 impl<'a> Load<'a> {
     /// Draws each check's customer from a Zipf distribution with s = 1, and its server uniformly.
-    pub(crate) fn new(options: &Options, catalog: &'a Catalog, servers: usize) -> Self {
+    pub(crate) fn new(
+        options: &Options,
+        catalog: &'a Catalog,
+        servers: usize,
+        seconds: u32,
+    ) -> Self {
         let mut total = 0.0;
         let cumulative: Vec<f64> = (1..=catalog.keys.len())
             .map(|rank| {
@@ -74,7 +79,7 @@ impl<'a> Load<'a> {
             .collect();
         // The keys are generated from the sequence with seed 1, which must not be reused here.
         let mut numbers = Numbers::new(!u64::from(options.seed));
-        let count = u64::from(options.pace) * u64::from(options.steady.1);
+        let count = u64::from(options.pace) * u64::from(seconds);
         let checks = (0..count).map(|_| {
             let point = (numbers.draw() >> 11) as f64 / (1_u64 << 53) as f64 * total;
             let customer = cumulative.partition_point(|&sum| sum < point);
@@ -115,6 +120,14 @@ impl<'a> Load<'a> {
     /// The number of checks that have ended so far, with any outcome.
     pub(crate) fn answered(&self) -> usize {
         self.answered.load(Ordering::Relaxed)
+    }
+
+    /// How many of the checks before this second were allowed.
+    pub(crate) fn allowed(&self, to: u32) -> usize {
+        self.samples(0, to)
+            .iter()
+            .filter(|it| it.outcome == ALLOWED)
+            .count()
     }
 
     /// The answered checks among those that were scheduled between these seconds.

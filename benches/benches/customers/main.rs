@@ -1,20 +1,24 @@
 //! Measures a cluster with many customers, on real processes of a `tollgate` binary.
 //!
 //! `traffic` sends checks for many mostly quiet customers, and compares the cost with an older
-//! binary and with Redis. `sizing` measures memory, disk and the time of operations for a large
+//! binary, with nginx in front of Redis, and with Redis alone.
+//! `sizing` measures memory, disk and the time of operations for a large
 //! catalog. Both use only commands, settings and routes that release 0.1.0 has, so that they can
 //! measure that release too. `--help` lists the options.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 mod catalog;
 mod cluster;
+mod events;
 mod http;
 mod lists;
 mod load;
+mod nginx;
 mod options;
 mod process;
 mod redis;
 mod sizing;
+mod stop;
 mod table;
 mod traffic;
 

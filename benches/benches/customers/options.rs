@@ -16,7 +16,7 @@ All modes:
 
 traffic (the default mode):
   --baseline PATH     Also measure this tollgate binary
-  --no-redis          Do not measure Redis
+  --no-redis          Do not measure the peers, which are Redis with and without nginx
   --redis-aof         Let Redis sync an append-only file every second, instead of storing nothing
   --together          Measure all subjects at the same time, instead of one after another
   --daily             Use a quota of 100 a day, instead of 1,000,000 a month
@@ -29,6 +29,7 @@ traffic (the default mode):
   --connections N     Connections to each edge, and the most checks in flight [default: 256]
   --seed N            The seed for the order of customers and edges [default: 1]
   --progress          Print a line for every 10 s of load
+  --stop              At the end, stop a node and the edges under load, and fail if a unit is lost
 
 sizing:
   --pieces            Apply the catalog in files below 1 MiB, which release 0.1.0 needs
@@ -65,6 +66,7 @@ pub(crate) struct Options {
     pub(crate) connections: u32,
     pub(crate) seed: u32,
     pub(crate) progress: bool,
+    pub(crate) stop: bool,
     pub(crate) pieces: bool,
     pub(crate) snapshot: bool,
 }
@@ -94,6 +96,7 @@ impl Options {
             connections: 256,
             seed: 1,
             progress: false,
+            stop: false,
             pieces: false,
             snapshot: true,
         };
@@ -130,6 +133,7 @@ impl Options {
                 "--rest" => options.rest = number(name, value()?, 0)?,
                 "--connections" => options.connections = number(name, value()?, 1)?,
                 "--seed" => options.seed = number(name, value()?, 0)?,
+                "--stop" => options.stop = true,
                 "--progress" => options.progress = true,
                 "--pieces" => options.pieces = true,
                 "--no-snapshot" => options.snapshot = false,

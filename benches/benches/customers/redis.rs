@@ -17,16 +17,16 @@ const STORE_KEY: &str = "redis.call('HSET', 'key:' .. redis.sha1hex(ARGV[1]), 'c
 pub(crate) struct Redis {
     pub(crate) process: Process,
     pub(crate) dir: Scratch,
-    address: SocketAddr,
-    script_hash: String,
+    pub(crate) address: SocketAddr,
+    pub(crate) script_hash: String,
     _ports: Ports,
 }
 
 impl Redis {
     pub(crate) fn start(options: &Options, catalog: &Catalog) -> Result<Self, Failure> {
-        let dir = Scratch::create(options, &format!("redis-{}", catalog.keys.len()))?;
         let ports = Ports::claim(1)?;
         let address = ports.addresses()[0];
+        let dir = Scratch::create(options, &format!("redis-{}", address.port()))?;
         let (host, port) = (address.ip().to_string(), address.port().to_string());
         let append_only = if options.redis_aof { "yes" } else { "no" };
         let settings = [

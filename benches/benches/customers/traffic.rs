@@ -7,8 +7,10 @@
 use crate::Failure;
 use crate::catalog::{CUSTOMERS_PER_PIECE, Catalog};
 use crate::cluster::Cluster;
+use crate::events;
 use crate::http::Http;
 use crate::load::{ALLOWED, Client, Load, Sample, sleep_until};
+use crate::nginx::Nginx;
 use crate::options::Options;
 use crate::process::Process;
 use crate::redis::Redis;
@@ -28,7 +30,16 @@ const SETTLING_TIME: Duration = Duration::from_secs(20);
 /// The servers that are measured.
 enum Subject {
     Tollgate(Cluster),
+    Nginx(Nginx),
     Redis(Redis),
+}
+
+/// What a [`Subject`] is started from.
+#[derive(Clone, Copy)]
+enum Kind<'a> {
+    Tollgate(&'a Path),
+    Nginx,
+    Redis,
 }
 
 /// The counters of a subject at one moment.
@@ -38,6 +49,8 @@ struct Reading {
     answered: usize,
     /// The CPU time of each of [`Subject::groups`].
     cpu: Vec<Duration>,
+    /// The wake-ups of each group, the datagrams and the syncs, with their labels.
+    events: Vec<(String, f64)>,
     /// The resident memory of the largest process in each group, in MB.
     memory: Vec<f64>,
     raft_index: Option<f64>,
@@ -45,34 +58,45 @@ struct Reading {
 
 pub(crate) fn run(options: &Options, customers: u32) -> Result<(), Failure> {
     let catalog = &Catalog::new(customers, options.limits);
-    let mut subjects = vec![("this build", Some(options.binary.as_path()))];
+    let mut subjects = vec![("this build", Kind::Tollgate(&options.binary))];
     subjects.extend(
         options
             .baseline
             .as_deref()
-            .map(|path| ("baseline", Some(path))),
+            .map(|path| ("baseline", Kind::Tollgate(path))),
     );
-    subjects.extend(options.redis.then_some(("Redis", None)));
+    if options.redis {
+        subjects.extend([("nginx, Redis", Kind::Nginx), ("Redis", Kind::Redis)]);
+    }
 
-    let mut columns = Vec::new();
+    let (mut columns, mut stopped) = (Vec::new(), Ok(()));
     let at_once = if options.together { subjects.len() } else { 1 };
     for batch in subjects.chunks(at_once) {
         let mut started = Vec::new();
-        for &(title, binary) in batch {
-            started.push((title, Subject::start(options, catalog, title, binary)?));
+        for &(title, kind) in batch {
+            started.push((title, Subject::start(options, catalog, title, kind)?));
         }
-        std::thread::scope(|scope| {
+        let allowed = std::thread::scope(|scope| {
             let threads: Vec<_> = started
                 .iter()
                 .map(|(title, subject)| {
                     scope.spawn(move || measure(options, catalog, title, subject))
                 })
                 .collect();
+            let mut allowed = Vec::new();
             for thread in threads {
-                columns.push(thread.join().map_err(|_| "a measuring thread panicked")??);
+                let (column, checks) =
+                    thread.join().map_err(|_| "a measuring thread panicked")??;
+                columns.push(column);
+                allowed.push(checks);
             }
-            Ok::<_, Failure>(())
+            Ok::<_, Failure>(allowed)
         })?;
+        for ((_, subject), allowed) in started.iter_mut().zip(allowed).filter(|_| options.stop) {
+            if let Subject::Tollgate(cluster) = subject {
+                stopped = stopped.and(crate::stop::run(options, catalog, cluster, allowed));
+            }
+        }
     }
     let ratios: Vec<Column> = columns[1..]
         .iter()
@@ -81,7 +105,7 @@ pub(crate) fn run(options: &Options, customers: u32) -> Result<(), Failure> {
     columns.extend(ratios);
     print_conditions(options, customers);
     table::print(&columns);
-    Ok(())
+    stopped
 }
 
 fn print_conditions(options: &Options, customers: u32) {
@@ -102,16 +126,19 @@ fn print_conditions(options: &Options, customers: u32) {
         } else {
             "no persistence"
         };
-        println!("Redis is one process with {persistence}, called in its own protocol.");
+        println!(
+            "Redis is one process with {persistence}. It is called by two nginx processes, or directly."
+        );
     }
 }
 
+/// Returns the figures, and the number of checks that were allowed.
 fn measure(
     options: &Options,
     catalog: &Catalog,
     title: &str,
     subject: &Subject,
-) -> Result<Column, Failure> {
+) -> Result<(Column, usize), Failure> {
     let mut column = Column::new(title);
     if options.idle > 0 {
         std::thread::sleep(SETTLING_TIME);
@@ -119,7 +146,7 @@ fn measure(
         measure_idle(options, subject, &mut column)?;
     }
 
-    let load = Load::new(options, catalog, subject.servers());
+    let load = Load::new(options, catalog, subject.servers(), options.steady.1);
     println!("{title}: the load starts");
     let readings = load.run(&|server| subject.connect(server), |start| {
         observe(options, title, subject, &load, start)
@@ -140,17 +167,22 @@ fn measure(
             1e6 / answered,
         );
         let seconds = (after.time - before.time).as_secs_f64();
+        add_events(&mut column, before, after, "per check", answered);
         column.add("answers per second", answered / seconds, 0);
         add_answers(&mut column, &load.samples(from, to));
         add_state(&mut column, subject, before, after);
     }
+
+    let allowed = load.allowed(options.steady.1);
+    column.section("The whole load");
+    column.add("checks not allowed", (load.answered() - allowed) as f64, 0);
 
     if options.idle > 0 {
         std::thread::sleep(Duration::from_secs(options.rest.into()));
         column.section(&format!("Idle from {} s after the load", options.rest));
         measure_idle(options, subject, &mut column)?;
     }
-    Ok(column)
+    Ok((column, allowed))
 }
 
 fn measure_idle(options: &Options, subject: &Subject, column: &mut Column) -> Result<(), Failure> {
@@ -166,6 +198,7 @@ fn measure_idle(options: &Options, subject: &Subject, column: &mut Column) -> Re
         "% of a core",
         100.0 / seconds,
     );
+    add_events(column, &before, &after, "per second", seconds);
     add_state(column, subject, &before, &after);
     Ok(())
 }
@@ -229,10 +262,16 @@ fn add_cpu(
         after.cpu_since(before).sum::<f64>() * scale,
         1,
     );
-    if let Subject::Tollgate(_) = subject {
+    if after.cpu.len() > 1 {
         for ((group, _), seconds) in subject.groups().iter().zip(after.cpu_since(before)) {
             column.add(&format!("  of that, {group}s"), seconds * scale, 1);
         }
+    }
+}
+
+fn add_events(column: &mut Column, before: &Reading, after: &Reading, unit: &str, divisor: f64) {
+    for ((label, after), (_, before)) in after.events.iter().zip(&before.events) {
+        column.add(&format!("{label} {unit}"), (after - before) / divisor, 2);
     }
 }
 
@@ -284,21 +323,24 @@ fn percent_slow(samples: &[&Sample]) -> f64 {
 }
 
 impl Subject {
-    /// Starts a cluster of `binary`, or Redis if there is none, and loads the catalog.
+    /// Starts the servers and loads the catalog.
     fn start(
         options: &Options,
         catalog: &Catalog,
         title: &str,
-        binary: Option<&Path>,
+        kind: Kind<'_>,
     ) -> Result<Self, Failure> {
-        let Some(binary) = binary else {
+        let Kind::Tollgate(binary) = kind else {
             let redis = Redis::start(options, catalog)?;
             println!(
                 "{title}: pid {} in {}",
                 redis.process.pid(),
                 redis.dir.path.display()
             );
-            return Ok(Self::Redis(redis));
+            return match kind {
+                Kind::Nginx => Nginx::start(redis).map(Self::Nginx),
+                _ => Ok(Self::Redis(redis)),
+            };
         };
         let name = format!("{}-{}", title.replace(' ', "-"), catalog.keys.len());
         let mut cluster = Cluster::start(options, &name, binary)?;
@@ -313,6 +355,7 @@ impl Subject {
     fn servers(&self) -> usize {
         match self {
             Self::Tollgate(cluster) => cluster.edges.len(),
+            Self::Nginx(nginx) => nginx.processes.len(),
             Self::Redis(_) => 1,
         }
     }
@@ -320,6 +363,7 @@ impl Subject {
     fn connect(&self, server: usize) -> Result<Box<dyn Client>, Failure> {
         Ok(match self {
             Self::Tollgate(cluster) => Box::new(Http::open(cluster.edge_addresses()[server])?),
+            Self::Nginx(nginx) => Box::new(Http::open(nginx.ports.addresses()[server])?),
             Self::Redis(redis) => Box::new(redis.connect()?),
         })
     }
@@ -328,6 +372,10 @@ impl Subject {
     fn groups(&self) -> Vec<(&'static str, &[Process])> {
         match self {
             Self::Tollgate(cluster) => vec![("node", &cluster.nodes), ("edge", &cluster.edges)],
+            Self::Nginx(it) => vec![
+                ("node", std::slice::from_ref(&it.redis.process)),
+                ("edge", &it.processes),
+            ],
             Self::Redis(redis) => vec![("node", std::slice::from_ref(&redis.process))],
         }
     }
@@ -335,7 +383,16 @@ impl Subject {
     fn read(&self, answered: usize) -> Result<Reading, Failure> {
         let time = Instant::now();
         let (mut cpu, mut memory) = (Vec::new(), Vec::new());
-        for (_, processes) in self.groups() {
+        let mut events = vec![
+            ("datagrams".to_owned(), events::datagrams()?),
+            ("syncs".to_owned(), events::syncs()?),
+        ];
+        for (group, processes) in self.groups() {
+            let wake_ups = processes
+                .iter()
+                .map(events::wake_ups)
+                .sum::<Result<_, _>>()?;
+            events.push((format!("wake-ups of {group}s"), wake_ups));
             cpu.push(processes.iter().map(Process::cpu).sum::<Result<_, _>>()?);
             memory.push(processes.iter().try_fold(0.0, |largest, process| {
                 process.memory().map(|memory| memory.resident.max(largest))
@@ -343,12 +400,13 @@ impl Subject {
         }
         let raft_index = match self {
             Self::Tollgate(cluster) => Some(cluster.committed_index()?),
-            Self::Redis(_) => None,
+            Self::Nginx(_) | Self::Redis(_) => None,
         };
         Ok(Reading {
             time,
             answered,
             cpu,
+            events,
             memory,
             raft_index,
         })

@@ -652,7 +652,7 @@ const BY_HAND: &[Step] = &[
     },
     Step {
         name: "customers",
-        shows: "CPU and latency of checks for 10,000 quiet customers, beside Redis (needs redis-server); takes 12 minutes",
+        shows: "CPU and latency of checks for 10,000 quiet customers, beside nginx with Redis (needs both); takes 18 minutes",
         before: &["build", "--release"],
         args: &["bench", "-p", "tollgate-benches", "--bench", "customers"],
         ..CARGO
