@@ -53,7 +53,7 @@ def test_a_back_end_manages_a_customer(edge):
 
 def test_mistakes_and_pending_changes_are_raised(edge):
     async def calls(admin):
-        with pytest.raises(AdminError, match="nobody") as raised:
+        with pytest.raises(AdminError, match="no license") as raised:
             await admin.entitlements("nobody")
         assert (raised.value.status, raised.value.problem["type"]) == (404, "/problems/not-found")
         with pytest.raises(ValueError, match="must not be empty"):

@@ -36,7 +36,7 @@ test('a back end manages a customer', async () => {
 });
 
 test('mistakes and pending changes are thrown', async () => {
-  await assert.rejects(admin.entitlements('nobody'), { name: 'AdminError', status: 404, message: /nobody/ });
+  await assert.rejects(admin.entitlements('nobody'), { name: 'AdminError', status: 404, message: /no license/ });
   await assert.rejects(admin.keys(''), TypeError);
   assert.throws(() => new Admin(edge.admin.url, undefined), TypeError);
   await admin.request('PUT', '/approval-policy', { kinds: ['keys'], ...WHY });
