@@ -9,6 +9,7 @@
 //! it blocks all new readers, including confirmations. A reader must therefore hold the lock for
 //! well under a millisecond, whatever the ledger's size, and never across an await.
 
+use crate::base::blocking;
 use crate::base::fatal;
 use crate::raft_types::batch::{Batch, COMMAND_BYTES_MAX};
 use crate::storage::{
@@ -184,7 +185,12 @@ impl LedgerMachine {
         self.ledger.begin(index, batch.time);
         let mut replies = Vec::new();
         for command in &commands {
-            let reply = self.ledger.apply_command(command);
+            let mut apply = || self.ledger.apply_command(command);
+            let reply = match command {
+                // One of these can change ten thousand records.
+                Command::Admin(_) | Command::GuardedAdmin(..) => blocking::aside(apply),
+                _ => apply(),
+            };
             if answered {
                 replies.push(encode(&reply));
             }
@@ -263,6 +269,12 @@ impl Machine for LedgerMachine {
                 .map(|(key, record)| (encode(key), record.as_ref().map(encode)))
                 .collect()
         })
+    }
+
+    fn take_some_dirty(&mut self, least: usize) -> Vec<RecordChange> {
+        let keys = self.ledger.take_some_dirty(least);
+        let change = |key| (encode(key), self.ledger.record(key).as_ref().map(encode));
+        keys.iter().map(change).collect()
     }
 
     /// A large catalog file leaves an audit entry for each record. Waiting saves no work here,
@@ -442,12 +454,17 @@ impl SharedLedger {
         &self.alarms
     }
 
+    /// The replica, unless an entry is being applied.
+    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, LedgerMachine>> {
+        self.machine.try_read().ok()
+    }
+
     /// The replica, to read from: briefly, never across an await.
     ///
     /// # Panics
     /// Panics if an earlier `apply` panicked, because the state is then half changed.
     pub fn read(&self) -> RwLockReadGuard<'_, LedgerMachine> {
-        match self.machine.read() {
+        match blocking::lock(self.machine.try_read(), || self.machine.read()) {
             Ok(guard) => guard,
             Err(_) => panic!(
                 "applying an entry panicked and left the state half changed, so the node must stop"

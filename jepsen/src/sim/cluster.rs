@@ -11,6 +11,7 @@ use super::network::Actor;
 use super::scenario::Scenario;
 use super::script::Script;
 use super::story::{Detail, Story};
+use super::wire::Wire;
 use super::world::World;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -19,7 +20,9 @@ use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::protocol::admin::{Change, Item};
+use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::item::ItemView;
+use tollgate_core::protocol::message::EdgeMessage;
 use tollgate_edge::{Edge, Left};
 
 /// The longest that anything is waited for, in virtual ms.
@@ -224,6 +227,26 @@ impl Cluster {
         let result = process.expect("the edge is down").with(with);
         self.world.run_edge(edge);
         result
+    }
+
+    /// Returns the messages that edges have sent since the last call, each with its time and its edge.
+    /// The first call begins the recording.
+    pub fn take_sent(&mut self) -> Vec<(u64, usize, EdgeMessage)> {
+        let recorded = self.world.network.recorded.replace(Vec::new());
+        let of_edge = |sent| match sent {
+            (at, Actor::Edge(edge), Wire::ToNode(_, message)) => Some((at, edge, message)),
+            _ => None,
+        };
+        recorded.into_iter().flatten().filter_map(of_edge).collect()
+    }
+
+    /// How many positions of issuers the log has. Each acquires units or returns them.
+    #[must_use]
+    pub fn positions(&self) -> usize {
+        let commands = self.world.raft.log.iter().flat_map(|it| &it.entry.commands);
+        commands
+            .filter(|it| matches!(it, Command::Position(_)))
+            .count()
     }
 
     /// Cuts an edge off from all nodes for a while.

@@ -53,6 +53,8 @@ pub(super) struct Network {
     pub(super) profile: Profile,
     /// Picks messages that are always lost, for scripted tests.
     pub(super) loses: Option<fn(&Wire) -> bool>,
+    /// The messages that were sent, with their times, while a test records them.
+    pub(super) recorded: Option<Vec<(u64, Actor, Wire)>>,
     nodes: usize,
     actors: usize,
     /// How many cuts forbid each direction.
@@ -69,6 +71,7 @@ impl Network {
         Self {
             profile,
             loses: None,
+            recorded: None,
             nodes,
             actors,
             cuts: vec![0; 2 * nodes * actors],

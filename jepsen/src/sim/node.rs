@@ -295,11 +295,20 @@ impl World {
             node.write_checkpoint();
         }
         if let Some(issuer) = &mut node.issuer {
-            issuer.handle_timeout(mono, &node.ledger);
+            if issuer
+                .next_upkeep(&node.ledger)
+                .is_some_and(|at| at <= mono)
+            {
+                issuer.handle_timeout(mono, &node.ledger);
+            }
             self.drain(number);
             self.give_up(number);
         }
-        self.divide(number, Divider::handle_timeout);
+        self.divide(number, |divider, now, view| {
+            if divider.next_upkeep() <= now {
+                divider.handle_timeout(now, view);
+            }
+        });
         self.introduce(number);
         if self.nodes[number].raft.leads.is_some() {
             self.place(number);

@@ -351,7 +351,12 @@ impl World {
             outcome,
             lease: issuer.and_then(|it| it.handle_resolve(mono, &node.ledger, &first_units)),
         };
-        self.send_to_edge(id, NodeMessage::Resolve(answer));
+        self.answer_with_divider(number, id, |divider, now, view| {
+            Some(match divider.handle_resolve(now, view, &first_units) {
+                Some(first) => NodeMessage::ResolveWithShares(answer, Box::new(first)),
+                None => NodeMessage::Resolve(answer),
+            })
+        });
     }
 
     fn answer_seats(&mut self, number: usize, id: u64, SeatAsks { asks }: SeatAsks) {

@@ -49,7 +49,7 @@ impl Traffic {
             Wire::ToEdge(_, N::Lease(answer)) => {
                 (&mut self.told, answer.slots.iter().map(answered).sum())
             }
-            Wire::ToEdge(_, N::Resolve(_)) => (&mut self.told, 1),
+            Wire::ToEdge(_, N::Resolve(_) | N::ResolveWithShares(..)) => (&mut self.told, 1),
             Wire::ToEdge(_, N::Recall(_)) | Wire::ToNode(_, E::Held(_)) => (&mut self.recalls, 1),
             Wire::ToNode(_, E::Report(report) | E::DatedReport(report, _)) => {
                 (&mut self.reports, report.spent.len() + report.usage.len())

@@ -56,7 +56,7 @@ impl Wire {
             Self::ToNode(id, E::Resolve(_) | E::Lease(_) | E::Held(_) | E::Demand(_))
             | Self::ToNode(id, E::Seats(_) | E::Estimates(_) | E::ManyNetworks(_) | E::Relay(_))
             | Self::ToNode(id, E::DirectReport(_))
-            | Self::ToEdge(id, N::DirectReport(_))
+            | Self::ToEdge(id, N::DirectReport(_) | N::ResolveWithShares(..))
             | Self::ToEdge(id, N::Resolve(_) | N::Lease(_) | N::Shares(_))
             | Self::ToEdge(id, N::Seats(_) | N::Estimates(_) | N::Relay(_)) => {
                 (Stream::Lease, Some(*id))

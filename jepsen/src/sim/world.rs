@@ -264,7 +264,12 @@ fn moves_units(event: &Event) -> bool {
                     _,
                     EdgeMessage::Lease(_) | EdgeMessage::Held(_) | EdgeMessage::Resolve(_)
                 )
-                | Wire::ToEdge(_, NodeMessage::Lease(_) | NodeMessage::Resolve(_))
+                | Wire::ToEdge(
+                    _,
+                    NodeMessage::Lease(_)
+                        | NodeMessage::Resolve(_)
+                        | NodeMessage::ResolveWithShares(..)
+                )
         ),
         Event::NodeTick { .. } | Event::Commit { .. } | Event::Apply { .. } => true,
         Event::RaftTick | Event::Fault | Event::HandOver => true,
@@ -540,6 +545,9 @@ impl World {
         let (Some(_), Some(to_start)) = (self.start_of(from), self.start_of(to)) else {
             return;
         };
+        if let Some(recorded) = &mut self.network.recorded {
+            recorded.push((self.now, from, wire.clone()));
+        }
         if self.network.loses.is_some_and(|loses| loses(&wire)) {
             return;
         }

@@ -265,7 +265,15 @@ impl<K: Ord + Clone + Hash, V: Hash, M: Default> Table<K, V, M> {
     /// The keys changed since the last call, in order; their records are to be written or, where
     /// there is none any more, removed.
     pub fn take_dirty(&mut self) -> BTreeSet<K> {
-        let keys = std::mem::take(&mut self.dirty);
+        self.take_some_dirty(usize::MAX)
+    }
+
+    /// Works like [`Self::take_dirty`] for at most `most` keys, and leaves the others for later.
+    pub(crate) fn take_some_dirty(&mut self, most: usize) -> BTreeSet<K> {
+        let keys = match self.dirty.len().saturating_sub(most) {
+            0 => std::mem::take(&mut self.dirty),
+            kept => self.dirty.split_off(kept),
+        };
         for key in &keys {
             if let Some(place) = self.place_of(key) {
                 self.entries.get_mut(place).dirty = false;

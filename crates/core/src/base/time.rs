@@ -28,6 +28,14 @@ impl Mono {
     pub fn since_ms(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
+
+    /// The next multiple of `period_ms` after this moment. Periodic work that is scheduled with it
+    /// falls on the same moments, so that it shares wake-ups and packets.
+    #[must_use]
+    pub fn next_multiple(self, period_ms: u64) -> Self {
+        let next = self.0.saturating_add(1).checked_next_multiple_of(period_ms);
+        Self(next.unwrap_or(u64::MAX))
+    }
 }
 
 /// A clock reading taken *before* a message left: what was promised counts from here on the asking

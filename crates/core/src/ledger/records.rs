@@ -173,6 +173,39 @@ pub enum RestoreError {
 }
 
 impl Ledger {
+    /// Takes up to `most` changed keys from each of the tables that usage changes for every customer.
+    /// [`Self::take_dirty`] names them again only if they change again.
+    pub fn take_some_dirty(&mut self, most: usize) -> Vec<RecordKey> {
+        let mut keys = Vec::from_iter(self.billing.take_some_dirty(most).map(RecordKey::from));
+        keys.extend(
+            self.accounts
+                .take_some_dirty(most)
+                .into_iter()
+                .map(RecordKey::Account),
+        );
+        keys.extend(
+            self.usage
+                .take_some_dirty(most)
+                .into_iter()
+                .map(RecordKey::Usage),
+        );
+        keys.extend(
+            self.tallies
+                .take_some_dirty(most)
+                .into_iter()
+                .map(RecordKey::Tally),
+        );
+        let last_use = self.key_activity.last_use.take_some_dirty(most).into_iter();
+        keys.extend(last_use.map(RecordKey::LastUse));
+        keys.extend(
+            self.lost
+                .take_some_dirty(most)
+                .into_iter()
+                .map(RecordKey::Lost),
+        );
+        keys
+    }
+
     /// Keys of the records that changed since the last call.
     pub fn take_dirty(&mut self) -> Vec<RecordKey> {
         let mut keys = vec![RecordKey::Meta];

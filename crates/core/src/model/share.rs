@@ -30,6 +30,10 @@ pub const DIVIDE_MS: u64 = 250;
 /// check is waiting. All accounts share the tick, so more accounts do not cause more messages.
 pub const BEAT_MS: u64 = 1000;
 
+/// An edge returns the share of a rate that it has not used for this long. That is a little more than
+/// the ten minutes after which a node of release 0.2.0 takes the share back by itself.
+pub(crate) const SHARE_IDLE_MS: u64 = 610_000;
+
 /// The most lines of all kinds in one message about shares, in either direction. It is enough for
 /// the random changes in one tick among 3,334 rates, which is what an edge with 10,000 rates has
 /// from one issuer. With the longest names, these lines fill three quarters of a frame.

@@ -290,6 +290,16 @@ pub struct ResolveAnswer {
     pub lease: Option<SlotAnswer>,
 }
 
+/// What the divider adds to a [`ResolveAnswer`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FirstShares {
+    /// A share of each of the caller's rates that has a part to spare. The edge does not acknowledge
+    /// these.
+    pub shares: Shares,
+    /// What is left of the caller's limits, after those shares. Its number is 0.
+    pub estimates: Estimates,
+}
+
 /// The result of looking up a credential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ResolveOutcome {
@@ -490,6 +500,9 @@ pub enum NodeMessage {
     Relay(Tagged<Relayed>),
     /// Answer to `DirectReport`.
     DirectReport(Box<Tagged<DirectAnswer>>),
+    /// Answer to `Resolve` from the caller's issuer, with all that a first check needs. It needs
+    /// protocol 4.
+    ResolveWithShares(ResolveAnswer, Box<FirstShares>),
 }
 
 /// Some of the catalog's routes. A node sends all of them, in consecutive messages on the Control
@@ -587,7 +600,7 @@ pub struct DemandLine {
     pub demand: u64,
     /// The largest single check that lacked units; at least 1.
     pub cost: Units,
-    /// The units that its checks want at once. This is at least 1.
+    /// The units that its checks want at once. It is 0 only in a [return](Self::is_return).
     pub batch: Units,
     /// True if checks are waiting, so that the issuer should not wait for its next tick.
     pub urgent: bool,
@@ -619,6 +632,13 @@ impl DemandLine {
             needs_share: false,
             surrendered: units,
         }
+    }
+
+    /// True if the edge gives share `rev` back because it is unused. `surrendered` then has the units
+    /// of its cell. A node of release 0.2.0 frees the share and drops the units.
+    #[must_use]
+    pub fn is_return(&self) -> bool {
+        self.void && self.batch == 0
     }
 
     /// True for a line that [`Self::farewell`] made.
@@ -727,7 +747,7 @@ pub struct AskAnswer {
 }
 
 impl AskAnswer {
-    /// The `retry_ms` of a new issuer that does not know yet how many units the rate has. The check
+    /// The `retry_ms` of an issuer that cannot tell at the moment how many units the rate has. The check
     /// keeps waiting and asks again. An edge of release 0.1.0 takes it as a refusal.
     pub const ASK_AGAIN: u64 = 0;
 }

@@ -119,7 +119,7 @@ impl EstimateQuestions {
     ) {
         self.waiting.retain(|(.., wake)| !wake.is_canceled());
         self.unsent.retain(|(_, wake)| !wake.is_canceled());
-        if now.since_ms(self.refreshed_at) < ESTIMATE_INTERVAL_MS {
+        if now < self.refreshed_at.next_multiple(ESTIMATE_INTERVAL_MS) {
             return;
         }
         self.refreshed_at = now;

@@ -51,10 +51,12 @@ impl Keepalives {
     }
 
     pub(super) fn is_due(&self, now: Mono) -> bool {
-        now.since_ms(self.sent_at) >= self.interval_ms
+        now >= self.sent_at.next_multiple(self.interval_ms)
     }
 
     pub(super) fn begin_round(&mut self, now: Mono, leases: &Leases) {
+        // Rounds count from when they were due, so that a late timer does not shorten three of them.
+        let now = Mono(now.0 - now.0 % self.interval_ms);
         self.sent_at = now;
         let next = |node| match self.unanswered.get(&node) {
             Some((rounds, since)) => (rounds + 1, *since),

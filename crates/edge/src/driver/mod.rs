@@ -103,6 +103,8 @@ pub(crate) struct Driver {
     reports: Reports,
     closing: Option<GracefulClose>,
     timeout: Mono,
+    /// When the timers are next checked, while something is waiting.
+    busy_tick: Option<Mono>,
     /// True if an input has come since the parts were last asked for their output.
     has_input: bool,
     /// The status that has yet to be published, and whether the last one said that the edge is ready.
@@ -136,6 +138,7 @@ impl Driver {
             session: OwnSession::new(seed, kept, cache.clone()),
             closing: None,
             timeout: Mono(0),
+            busy_tick: None,
             has_input: true,
             status: (None, false),
             former_traffic: TrafficCounts::default(),
@@ -259,9 +262,10 @@ impl Driver {
 
     /// Does the periodic work, if the time of [`Driver::poll_timeout`] has come.
     pub(crate) fn handle_timeout(&mut self, now: Mono) {
-        if now < self.timeout {
+        if now < self.poll_timeout() {
             return;
         }
+        self.busy_tick = None;
         (self.timeout, self.has_input) = (Mono(u64::MAX), true);
         self.catalog.tell_ledger_time(now);
         self.with_callers(now, Callers::roll_due);
@@ -302,7 +306,7 @@ impl Driver {
     /// When [`Driver::handle_timeout`] is due. Call this after [`Driver::poll_output`] has returned
     /// `None`.
     pub(crate) fn poll_timeout(&self) -> Mono {
-        self.timeout
+        self.busy_tick.into_iter().fold(self.timeout, Mono::min)
     }
 
     fn handle_message(&mut self, now: Mono, from: (NodeId, Boot), message: NodeMessage) {
@@ -324,6 +328,11 @@ impl Driver {
             NodeMessage::Resolve(answer) => {
                 self.hear(node, answer.revision);
                 self.with_callers(now, |callers, cx| callers.handle_answer(cx, from, answer));
+            }
+            NodeMessage::ResolveWithShares(answer, first) => {
+                self.handle_message(now, from, NodeMessage::Resolve(answer));
+                self.rates.handle_first_shares(now, from, &first.shares);
+                self.handle_message(now, from, NodeMessage::Estimates(Tagged(first.estimates)));
             }
             NodeMessage::Standing(standing) => self.rates.handle_standing(now, from, &standing),
             NodeMessage::Shares(shares) => self.rates.handle_shares(now, from, &shares),
@@ -538,7 +547,8 @@ impl Driver {
 
     /// Does the work that is due four times a second.
     fn make_pass(&mut self, now: Mono) {
-        let is_waiting = self.is_waiting();
+        // The shares of a silent issuer are about to expire, which only a pass notices.
+        let is_waiting = self.is_waiting() || self.keepalives.silent_slots() > 0;
         self.with_passes(now, Passes::end_quarter);
         let was_full = self.with_passes(now, |passes, it| passes.pass(it, is_waiting));
         self.with_callers(now, Callers::remove_idle);
@@ -603,9 +613,8 @@ impl Driver {
         self.timeout = self.timeout.min(self.passes.due_at());
         self.timeout = self.timeout.min(self.relay.due_at());
         self.timeout = self.timeout.min(self.direct_reports.due_at());
-        if self.is_waiting() {
-            self.timeout = self.timeout.min(now.plus_ms(BUSY_TICK_MS));
-        }
+        let busy_tick = self.busy_tick.unwrap_or(now.plus_ms(BUSY_TICK_MS));
+        self.busy_tick = self.is_waiting().then_some(busy_tick);
     }
 
     /// The questions about estimates go first, so that a check that waits for an issuer gets its
@@ -622,7 +631,9 @@ impl Driver {
         let Some(closing) = &mut self.closing else {
             return;
         };
-        let is_returned = || self.leases.is_returned() && self.rates.has_left();
+        // The answer to an open lookup may still bring units.
+        let is_returned =
+            || self.leases.is_returned() && self.rates.has_left() && !self.callers.is_waiting();
         let parts = (&self.session, &self.reports);
         match closing.poll(now, &self.cache.counts, parts, is_returned, &mut self.links) {
             Some(ClosingStep::HandIn) => {

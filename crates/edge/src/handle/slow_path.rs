@@ -9,6 +9,7 @@ use crate::api::{Outcome, Reason, Request};
 use crate::cache::{Acquired, Attempt, Operation};
 use crate::cells::share::ShareCell;
 use crate::driver::DriverReply;
+use crate::principal::LimitMask;
 use crate::shell::time::{self, Instant};
 use futures_channel::oneshot;
 use std::time::Duration;
@@ -81,6 +82,8 @@ impl Edge {
         let deadline = time::now() + self.cold_deadline;
         let mut attempt = Attempt::first(operation);
         let (mut shadow_deadline, mut full_deadline) = (None, None);
+        // The rates that have units for this request as far as the edge knows, but no answering issuer.
+        let mut unanswered = LimitMask::NONE;
         loop {
             // The rate whose issuer refused this request, and the ms after which it may retry.
             let mut too_fast = None;
@@ -134,8 +137,22 @@ impl Edge {
                     attempt.waived = attempt.waived.union(shadow);
                     reply = Some(DriverReply::LookAgain);
                 }
+                if let (None | Some(DriverReply::Unanswered), Some((limit, _)), Some((cell, cost))) =
+                    (reply, &share, &lacking)
+                    && outcome.reason == Reason::RateLimited
+                    && !unanswered.has(*limit)
+                    && cell.claim_rest(*cost)
+                {
+                    unanswered.add(*limit);
+                }
+                let is_within_rate = share
+                    .as_ref()
+                    .is_some_and(|(limit, _)| unanswered.has(*limit));
                 match (reply, share.zip(lacking)) {
-                    (Some(DriverReply::Busy), _) => {
+                    (Some(DriverReply::Busy), lacking) => {
+                        if lacking.is_some() && !is_of_permits {
+                            decision.outcome = self.outcome(Reason::Unavailable);
+                        }
                         self.cache.count(decision.reason());
                         return (decision, Acquired::Nothing);
                     }
@@ -163,8 +180,10 @@ impl Edge {
                     _ => {}
                 }
                 match reply {
-                    // If the local share refused the request, that refusal is the answer.
-                    Some(DriverReply::Unanswered) => outcome.reason == Reason::Unavailable,
+                    // The refusal by the local share stands, unless the rest of the rate has units.
+                    Some(DriverReply::Unanswered) => {
+                        is_within_rate || outcome.reason == Reason::Unavailable
+                    }
                     reply => reply.is_some(),
                 }
             };
@@ -180,6 +199,9 @@ impl Edge {
             if let Some((limit, retry_ms)) = too_fast {
                 decision.outcome.refuse_as_too_fast(limit, retry_ms);
                 break;
+            }
+            if matches!(miss, Miss::Share { limit, .. } if unanswered.has(limit)) {
+                decision.outcome = self.outcome(Reason::Unavailable);
             }
             if !may_continue {
                 let waited = self.cold_deadline.saturating_sub(deadline - time::now());

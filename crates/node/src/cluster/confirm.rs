@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tollgate_core::base::ids::Boot;
-use tollgate_core::base::time::{Mono, Received, Sent};
+use tollgate_core::base::time::{LedgerTime, Mono, Received, Sent};
 use tollgate_core::shares::drift::{DriftCheck, Marks, Stood};
 use tollgate_wire::codec;
 
@@ -111,6 +111,16 @@ async fn read_index(consensus: &dyn Consensus) -> Result<u64, ConfirmError> {
     }
 }
 
+/// The time until the next question of the voter at `place`. The voters take turns, so that the
+/// heartbeats of their confirmations are evenly spaced and the leader needs no others.
+fn until_turn(time: LedgerTime, place: usize, voters: usize) -> Duration {
+    // A timer that fires a little early by ledger time must not cause a second question.
+    const EARLY_MS: u64 = 10;
+    let interval_ms = u64::from(CONFIRM_INTERVAL.subsec_millis());
+    let offset_ms = interval_ms * place as u64 / voters as u64;
+    Duration::from_millis(interval_ms + EARLY_MS - (time.0 % interval_ms + offset_ms) % interval_ms)
+}
+
 /// Asks until the node stops.
 pub async fn run(
     confirmation: Confirmation,
@@ -125,11 +135,24 @@ pub async fn run(
     let mut point: Option<u64> = None;
     let mut clocks = Clocks::default();
     loop {
+        let voters = standing.borrow().voters.clone();
+        // A node that applies a large change must still be heard, so it does not wait for its ledger.
+        let (place, digest) = ledger.try_read().map_or((None, None), |ledger| {
+            let place = voters
+                .iter()
+                .position(|node| ledger.node_boot(*node) == Some(boot));
+            (
+                place,
+                point.and_then(|index| Some((index, ledger.digest_at(index)?))),
+            )
+        });
+        let time = confirmation.ledger_time(clock::mono());
+        let turn = place.map_or(CONFIRM_INTERVAL, |place| {
+            until_turn(time, place, voters.len())
+        });
         // The interval includes the wait for the answer. Otherwise a distant node would ask so
         // rarely that the leader took it for dead.
-        let next_question = tokio::time::Instant::now() + CONFIRM_INTERVAL;
-        let digest =
-            point.and_then(|index| ledger.read().digest_at(index).map(|digest| (index, digest)));
+        let next_question = tokio::time::Instant::now() + turn;
         let question = {
             let given_up = given_up.borrow_and_update();
             DigestQuestion {
@@ -218,7 +241,6 @@ pub(crate) mod tests {
     use std::sync::Mutex;
     use tokio::sync::watch;
     use tollgate_core::base::ids::{Incarnation, NodeId};
-    use tollgate_core::base::time::LedgerTime;
 
     #[test]
     fn a_proof_counts_once_its_index_is_applied_and_until_it_is_too_old() {

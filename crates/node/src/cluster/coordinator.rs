@@ -20,6 +20,7 @@ use futures::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 use tollgate_core::base::ids::{Boot, NodeId, Slot};
 use tollgate_core::base::time::{LedgerTime, Mono, Received};
 use tollgate_core::cluster::guarded_clock::{self, ClockReading, GuardedClock};
@@ -28,11 +29,9 @@ use tollgate_core::ledger::Ledger;
 use tollgate_core::protocol::command::{Assign, AssignReply, Command, Reply};
 use tollgate_wire::codec;
 
-/// How often the leader looks around.
+/// How often the leader looks around while a node is overdue. Otherwise it looks at each confirmation.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(25);
 
-/// A follower only keeps track of ledger time, and is woken at once when it becomes the leader.
-const FOLLOWER_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the coordinator waits for a round of proposals before it may start another. The earlier
 /// proposals are not canceled, because with a slow log the leader would then never get a reply.
 pub const ROUND_DEADLINE: Duration = Duration::from_millis(500);
@@ -71,6 +70,8 @@ pub struct Coordinator {
     ledger: SharedLedger,
     fatal: Fatal,
     state: Mutex<CoordinatorState>,
+    /// Notified by each confirmation.
+    asked: Notify,
 }
 
 /// The name under which [`Coordinator`] was released.
@@ -159,6 +160,7 @@ impl Coordinator {
             ledger,
             fatal,
             state: Mutex::new(state),
+            asked: Notify::new(),
         }
     }
 
@@ -184,6 +186,7 @@ impl Coordinator {
                 }
             }
         };
+        self.asked.notify_one();
         codec::encode(&answer).unwrap_or_default()
     }
 
@@ -240,28 +243,31 @@ impl Coordinator {
     /// Looks after the cluster while this node leads it, until the node stops.
     pub async fn run(self: Arc<Self>, consensus: Arc<dyn Consensus>, proposer: Proposer) {
         let mut standing = consensus.standing();
-        let mut look = tokio::time::interval(LOOK_INTERVAL);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut applied = consensus.applied();
+        let mut pause = Some(Duration::ZERO);
         let mut rounds = FuturesUnordered::new();
         let mut begun = Instant::now();
         loop {
-            if !standing.borrow().is_leader {
-                look.reset_after(FOLLOWER_LOOK_INTERVAL);
-            }
             tokio::select! {
-                _ = look.tick() => {}
+                () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+                () = self.asked.notified() => {}
+                // A follower only keeps track of ledger time.
+                Ok(()) = applied.changed(), if pause.is_none() => {}
                 changed = standing.changed() => if changed.is_err() { return },
                 Some(()) = rounds.next() => {}
                 () = self.fatal.stopping() => return,
             }
             let seen = standing.borrow_and_update().clone();
-            look.reset();
+
             // The next iteration sees the result of this round. A slow round is not waited for,
             // because another node may fail meanwhile. Repeating a proposal is harmless, because
             // the epochs it expects have passed.
             let waited = begun.elapsed() >= ROUND_DEADLINE && rounds.len() < ROUNDS_MAX;
             let may_propose = rounds.is_empty() || waited;
-            let due = self.look(clock::mono(), &seen, may_propose);
+            let now = clock::mono();
+            let due = self.look(now, &seen, may_propose);
+            let rest_ms = self.state().detector.as_mut().map(|it| it.rest_ms(now));
+            pause = rest_ms.map(|ms| Duration::from_millis(ms).max(LOOK_INTERVAL));
             if !due.is_empty() {
                 begun = Instant::now();
                 rounds.push(self.propose_all(&proposer, due));

@@ -144,6 +144,24 @@ impl FailureDetector {
         )
     }
 
+    /// Returns for how many ms [`Self::live`] has no news unless a node is heard from, which is until
+    /// the first confirmation is overdue. That time does not count as a stall.
+    pub(super) fn rest_ms(&mut self, now: Mono) -> u64 {
+        let living = self
+            .heard
+            .iter()
+            .filter(|(node, _)| !self.silent.contains_key(node));
+        // A node that was removed is neither heard from nor declared failed.
+        let heard = living
+            .map(|(_, (_, at))| *at)
+            .filter(|at| now.since_ms(*at) <= SILENCE_MAX_MS);
+        let oldest = heard
+            .min()
+            .filter(|_| now.since_ms(self.since) > FIRST_OWNERS_WAIT_MS);
+        self.looked_at = oldest.map_or(now, |at| at.plus_ms(SILENCE_MS / 2).max(now));
+        self.looked_at.since_ms(now)
+    }
+
     /// Extends all timeouts by the time during which this node itself was stalled.
     fn forgive_stall(&mut self, now: Mono) {
         let stall = now.since_ms(self.looked_at).saturating_sub(STALL_MS);

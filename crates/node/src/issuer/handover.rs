@@ -25,6 +25,8 @@ pub struct HandoverState {
     brings_back: bool,
     /// True if the node is shutting down.
     leaving: bool,
+    /// The slot up to which a node that is shutting down has returned its reserves.
+    winding: Option<Slot>,
 }
 
 impl HandoverState {
@@ -69,13 +71,23 @@ impl Handover {
                 owned: Some(owned),
                 brings_back,
                 leaving: standing.leaving,
+                winding: standing.winding,
             };
             std::mem::replace(standing, next.clone()) != next
         });
     }
 
+    /// Records the progress of returning the reserves, which comes before the release.
+    pub(super) fn note_winding(&self, slot: Slot) {
+        // Only the deadline of `leave` looks at this, so nobody is woken.
+        self.0.send_if_modified(|standing| {
+            standing.winding = Some(slot);
+            false
+        });
+    }
+
     /// Gives up all slots. Returns true if other nodes have taken them all, and their pools are
-    /// back in the ledger, within [`LEAVE_DEADLINE`].
+    /// back in the ledger, within [`LEAVE_DEADLINE`]. The time starts again while reserves are being returned.
     pub async fn leave(&self) -> bool {
         self.0.send_modify(|standing| {
             standing.leaving = true;
@@ -83,7 +95,17 @@ impl Handover {
             standing.owned = None;
         });
         let mut standing = self.0.subscribe();
-        let left = standing.wait_for(|standing| standing.owned == Some(0) && !standing.brings_back);
-        matches!(tokio::time::timeout(LEAVE_DEADLINE, left).await, Ok(Ok(_)))
+        let mut winding = None;
+        loop {
+            let left =
+                standing.wait_for(|standing| standing.owned == Some(0) && !standing.brings_back);
+            if matches!(tokio::time::timeout(LEAVE_DEADLINE, left).await, Ok(Ok(_))) {
+                return true;
+            }
+            let reached = standing.borrow().winding;
+            if std::mem::replace(&mut winding, reached) == reached {
+                return false;
+            }
+        }
     }
 }

@@ -10,6 +10,7 @@ mod callers;
 pub(crate) mod census;
 pub mod confirmation;
 pub mod handover;
+mod in_flight;
 pub mod outgoing;
 
 pub use outgoing::TAKEN_AT_ONCE;
@@ -23,11 +24,13 @@ use crate::issuer::handover::Handover;
 use crate::issuer::outgoing::Outgoing;
 use crate::machine::SharedLedger;
 use crate::raft::consensus::{Consensus, Proposer};
+use in_flight::LinesInFlight;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::Instant;
 use tollgate_core::base::ids::{Boot, NodeId, Slot};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::{LedgerTime, Mono, Received};
@@ -38,8 +41,9 @@ use tollgate_core::model::identity::Lookup;
 use tollgate_core::protocol::command::{Attendance, Command, PositionReply, Reply};
 use tollgate_core::protocol::estimates::EstimateAsks;
 use tollgate_core::protocol::message::{
-    Demand, Held, Lease, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome, SlotAnswer,
+    Demand, Held, Lease, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome,
 };
+use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOL_4};
 use tollgate_core::quota::issuer::{Holdings, Issuer, IssuerOutput, IssuerStats, ResolveLease};
 use tollgate_core::shares::divider::{self, Divider};
 
@@ -51,11 +55,17 @@ pub const POSITIONS_MAX: usize = 512;
 /// How many times rate buckets are proposed. Retries are needed because a drained node transfers
 /// its leadership at the same moment.
 const HAND_OVER_ATTEMPTS: usize = 3;
-/// The interval at which the state machines get their timeouts.
+/// The shortest time between two timeouts of the state machines.
 pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
-/// The number of ticks between two sums over all pools, which only metrics need.
-const POOLED_EVERY: u32 = 40;
-/// How long a shutdown waits for the ledger to take the pools back.
+/// The longest that a timeout is put off because the last one took long.
+const REST_MAX: Duration = Duration::from_millis(250);
+
+/// After this long, the task stops taking inputs, and lets entries be applied and other tasks run.
+const TAKE_MS: u64 = 3;
+
+/// The time between two sums over all pools, which only metrics need.
+const SUM_EVERY_MS: u64 = 2000;
+/// How long a shutdown waits for the ledger to take the pools back, for every 10,000 accounts.
 pub const DRAIN_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The outgoing queues of an edge's connection.
@@ -166,6 +176,7 @@ pub struct IssuerTask {
     proposer: Proposer,
     outlets: BTreeMap<Boot, Outlet>,
     permits: Arc<Semaphore>,
+    in_flight: LinesInFlight,
     back: mpsc::Sender<Input>,
     handover: Handover,
     /// True if slots were being released in the previous iteration of the loop.
@@ -206,6 +217,7 @@ impl IssuerTask {
             back,
             handover,
             gives_up: false,
+            in_flight: LinesInFlight::default(),
             counts,
             censuses: Censuses::default(),
         }
@@ -230,15 +242,21 @@ impl IssuerTask {
         fatal: Fatal,
     ) -> Vec<Command> {
         let mut applied = consensus.applied();
-        let mut tick = tokio::time::interval(TICK_INTERVAL);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut ticks = 0_u32;
+        let (mut rested_at, mut sum_at) = (Instant::now(), Mono(0));
         let mut summed_at = None;
-        let mut taken = Vec::with_capacity(TAKEN_AT_ONCE);
+
         let mut given_up = self.handover.standing();
         loop {
+            let upkeep = self.issuer.next_upkeep(&self.ledger.read());
+            let upkeep = upkeep
+                .into_iter()
+                .fold(self.divider.next_upkeep(), Mono::min);
+            let upkeep_at = match upkeep.since_ms(clock::mono()) {
+                0 => rested_at,
+                ms => rested_at.max(Instant::now() + Duration::from_millis(ms)),
+            };
             tokio::select! {
-                _ = inputs.recv_many(&mut taken, TAKEN_AT_ONCE) => self.take(&mut taken),
+                Some(first) = inputs.recv() => self.take(first, &mut inputs),
                 changed = applied.changed() => {
                     if changed.is_err() {
                         return Vec::new();
@@ -248,13 +266,16 @@ impl IssuerTask {
                     self.issuer.handle_applied(clock::mono(), &ledger);
                     self.divide(&ledger, Divider::handle_applied);
                 }
-                _ = tick.tick() => {
+                () = tokio::time::sleep_until(upkeep_at) => {
+                    let began = Instant::now();
                     let ledger = self.ledger.clone();
                     let ledger = ledger.read();
                     self.issuer.handle_timeout(clock::mono(), &ledger);
                     self.divide(&ledger, Divider::handle_timeout);
-                    ticks = ticks.wrapping_add(1);
-                    if ticks.is_multiple_of(POOLED_EVERY) {
+                    // On an overloaded machine, upkeep takes at most a fifth of this thread's time.
+                    rested_at = began + TICK_INTERVAL.max(began.elapsed() * 5).min(REST_MAX);
+                    if clock::mono() >= sum_at {
+                        sum_at = clock::mono().plus_ms(SUM_EVERY_MS);
                         self.sum_up(&ledger, &mut summed_at);
                     }
                 }
@@ -270,9 +291,14 @@ impl IssuerTask {
             let leaving = given_up.borrow_and_update().is_leaving();
             self.give_up(leaving);
             self.forward();
+            if !inputs.is_empty() {
+                // Raft's heartbeats may share this thread, and must not wait for a long queue.
+                tokio::task::yield_now().await;
+            }
         }
         // An edge that is refused from now on asks the next issuer.
-        drop(tokio::time::timeout(DRAIN_DEADLINE, self.drain(inputs)).await);
+        let times = u32::try_from(self.issuer.accounts().count() / 10_000).unwrap_or(u32::MAX);
+        drop(tokio::time::timeout(DRAIN_DEADLINE * (1 + times.min(14)), self.drain(inputs)).await);
         let ledger = self.ledger.read();
         self.divider.into_hand_over(clock::mono(), &ledger)
     }
@@ -302,6 +328,9 @@ impl IssuerTask {
         let ledger = ledger.read();
         let now = clock::mono();
         if leaving {
+            if let Some(slot) = self.issuer.wind_down(now) {
+                return self.handover.note_winding(slot);
+            }
             self.issuer.release(now, &ledger, Slot::all());
         }
         // Use the same state of the replica. The node may stop once no slot is recorded, so the
@@ -319,6 +348,8 @@ impl IssuerTask {
         self.issuer
             .release(clock::mono(), &self.ledger.read(), Slot::all());
         self.issuer.repeat_returns();
+        // These are the last attempts, so they are made even while earlier ones are in flight.
+        self.in_flight = LinesInFlight::default();
         while let Some(output) = self.issuer.poll() {
             // A position without a permit would be dropped, and nothing repeats it any more.
             drop(self.permits.acquire().await);
@@ -354,16 +385,20 @@ impl IssuerTask {
         what(&mut self.divider, clock::mono(), &view);
     }
 
-    fn take(&mut self, taken: &mut Vec<Input>) {
+    /// Handles an input, and those behind it for at most [`TAKE_MS`].
+    fn take(&mut self, first: Input, inputs: &mut mpsc::Receiver<Input>) {
         let ledger = self.ledger.clone();
         let ledger = ledger.read();
-        for input in taken.drain(..) {
+        let until = clock::mono().plus_ms(TAKE_MS);
+        let queued =
+            std::iter::from_fn(|| (clock::mono() < until).then(|| inputs.try_recv().ok())?);
+        for input in std::iter::once(first).chain(queued).take(TAKEN_AT_ONCE) {
             let now = clock::mono();
             match input {
                 Input::Connected(boot, outlet, protocol) => {
                     self.outlets.insert(boot, outlet);
                     self.issuer.handle_connected(boot);
-                    if protocol < tollgate_core::protocol::version::EDGE_PROTOCOL_2 {
+                    if protocol < EDGE_PROTOCOL_2 {
                         self.issuer.handle_outdated(boot);
                     }
                 }
@@ -449,24 +484,17 @@ impl IssuerTask {
                     protocol,
                 } => {
                     self.counts.resolves.fetch_add(1, Ordering::Relaxed);
-                    let (outcome, lease) = if let Some(time) = confirmed {
+                    let (outcome, accounts) = if let Some(time) = confirmed {
                         let time = ledger.time().max(time);
                         let lookup = Lookup::from_fields(&resolve.key, resolve.secret_sha256);
                         let (key, withheld) = ((&lookup, &mac, &sealing), &self.counts.withheld);
-                        let (outcome, accounts) =
-                            callers::resolve(ledger.catalog(), key, time, protocol, withheld);
-                        (outcome, self.lease_of(&resolve, &accounts, &ledger))
+                        callers::resolve(ledger.catalog(), key, time, protocol, withheld)
                     } else {
-                        (ResolveOutcome::Unconfirmed, None)
+                        (ResolveOutcome::Unconfirmed, Vec::new())
                     };
-                    let revision = ledger.catalog().revision();
-                    let answer = ResolveAnswer {
-                        nonce: resolve.nonce,
-                        revision,
-                        outcome,
-                        lease,
-                    };
-                    if !outlet.try_send(NodeMessage::Resolve(answer)) {
+                    let answer =
+                        self.answer_lookup(&ledger, &resolve, (outcome, &accounts), protocol);
+                    if !outlet.try_send(answer) {
                         self.counts.dropped.fetch_add(1, Ordering::Relaxed);
                     }
                 }
@@ -485,12 +513,14 @@ impl IssuerTask {
         }
     }
 
-    fn lease_of(
+    /// Adds the first units, shares and estimates of `accounts` to the outcome of a lookup.
+    fn answer_lookup(
         &mut self,
-        resolve: &Resolve,
-        accounts: &[AccountId],
         ledger: &Ledger,
-    ) -> Option<SlotAnswer> {
+        resolve: &Resolve,
+        (outcome, accounts): (ResolveOutcome, &[AccountId]),
+        protocol: u16,
+    ) -> NodeMessage {
         let Resolve {
             boot,
             lease_no,
@@ -505,7 +535,23 @@ impl IssuerTask {
             need,
             accounts,
         };
-        self.issuer.handle_resolve(clock::mono(), ledger, &request)
+        let answer = ResolveAnswer {
+            nonce: resolve.nonce,
+            revision: ledger.catalog().revision(),
+            outcome,
+            lease: self.issuer.handle_resolve(clock::mono(), ledger, &request),
+        };
+        let mut first = None;
+        if protocol >= EDGE_PROTOCOL_4 {
+            self.divide(ledger, |divider, now, view| {
+                first = divider.handle_resolve(now, view, &request);
+            });
+            self.send_shares();
+        }
+        match first {
+            Some(first) => NodeMessage::ResolveWithShares(answer, Box::new(first)),
+            None => NodeMessage::Resolve(answer),
+        }
     }
 
     /// Carries out the pending actions of the issuer and the divider, and updates the metrics.
@@ -620,13 +666,18 @@ impl IssuerTask {
         }
     }
 
-    fn propose(&self, command: Command) {
+    fn propose(&self, mut command: Command) {
         // Without a permit, drop the position. The issuer repeats it, together with any later
         // changes.
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             return;
         };
-        if matches!(command, Command::Position(_)) {
+        let in_flight = self.in_flight.clone();
+        if let Command::Position(position) = &mut command {
+            in_flight.begin(position);
+            if position.lines.is_empty() {
+                return;
+            }
             self.counts.positions.fetch_add(1, Ordering::Relaxed);
         }
         let (proposer, back, counts) = (
@@ -641,6 +692,9 @@ impl IssuerTask {
                 if reply.is_err() && matches!(command, Command::HandOver(_)) {
                     reply = proposer.propose(&command).await;
                 }
+            }
+            if let Command::Position(position) = &command {
+                in_flight.end(position);
             }
             drop(permit);
             match reply {

@@ -94,7 +94,7 @@ fn lines(message: &NodeMessage) -> u32 {
     let lines = match message {
         NodeMessage::Lease(LeaseAnswer { slots, .. }) => slots.iter().map(leased).sum(),
         NodeMessage::Shares(shares) => shares.slots.iter().map(shared).sum(),
-        NodeMessage::Resolve(answer) => {
+        NodeMessage::Resolve(answer) | NodeMessage::ResolveWithShares(answer, _) => {
             let limits = match &answer.outcome {
                 ResolveOutcome::Principal(principal) => principal.limits.len(),
                 ResolveOutcome::Licensed(principal, terms) => {

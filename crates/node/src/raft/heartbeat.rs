@@ -2,36 +2,50 @@
 //!
 //! openraft uses one setting both as the time between heartbeats and as their timeout. This task
 //! triggers the heartbeats instead, so that an answer may take longer than the time between two.
+//!
+//! A confirmation sends heartbeats too, so the timer starts again with each. openraft's own timer only
+//! starts elections, and runs only on a follower that has not heard from a leader for a while.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::Raft;
 use super::consensus::RaftStatus;
 use super::settings::RaftSettings;
 use super::transport::Transport;
 
-/// Runs until the node stops.
+/// Runs until the node stops. `beats` is notified when this node has sent heartbeats for a
+/// confirmation, or has accepted an append from a leader.
 pub(super) async fn run(
     raft: Raft,
     transport: Arc<dyn Transport>,
     settings: RaftSettings,
-    standing: watch::Receiver<RaftStatus>,
+    beats: Arc<Notify>,
+    mut standing: watch::Receiver<RaftStatus>,
     mut stopping: watch::Receiver<bool>,
 ) {
-    let interval = Duration::from_millis(settings.heartbeat_ms);
     let mut distant = DistantPeers::new(settings.round_trip_max());
     loop {
-        let stopped = stopping.wait_for(|stopping| *stopping);
-        if tokio::time::timeout(interval, stopped).await.is_ok() {
-            return;
-        }
         let is_leader = standing.borrow().is_leader;
+        // No election begins sooner than `election_max_ms` after an append.
+        let pause_ms = if is_leader {
+            settings.heartbeat_ms
+        } else {
+            settings.election_min_ms
+        };
+        let is_late = tokio::select! {
+            () = beats.notified() => false,
+            () = tokio::time::sleep(Duration::from_millis(pause_ms)) => true,
+            Ok(_) = standing.wait_for(|it| it.is_leader != is_leader) => true,
+            _ = stopping.wait_for(|stopping| *stopping) => return,
+        };
+        let is_leader = standing.borrow().is_leader;
+        raft.runtime_config().tick(is_late && !is_leader);
         // An error means that Raft has stopped, which the storage watcher reports.
-        if is_leader && raft.trigger().heartbeat().await.is_err() {
+        if is_late && is_leader && raft.trigger().heartbeat().await.is_err() {
             return;
         }
         for (node, round_trip) in transport.round_trips() {

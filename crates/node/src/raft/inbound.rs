@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use openraft::ReadPolicy;
 use serde_bytes::ByteBuf;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tollgate_core::base::ids::NodeId;
 use tollgate_wire::frame::{COALESCE_MAX, Class};
 use tollgate_wire::quic::{Accepted, CloseCode, Connection, Framed};
@@ -51,6 +51,8 @@ pub struct Inbound {
     pub(crate) hooks: RaftHooks,
     pub(crate) incoming: IncomingPath,
     pub(crate) transfer: watch::Sender<Transfer>,
+    /// See [`super::heartbeat`].
+    pub(crate) beats: Arc<Notify>,
 }
 
 impl Inbound {
@@ -164,9 +166,14 @@ impl Inbound {
         }
         match call {
             RaftCall::Append(request) => {
-                Box::pin(
-                    async move { answer(raft.append_entries(request).await, RaftAnswer::Append) },
-                )
+                let beats = self.beats.clone();
+                Box::pin(async move {
+                    let appended = raft.append_entries(request).await;
+                    if appended.as_ref().is_ok_and(|it| it.is_success()) {
+                        beats.notify_one();
+                    }
+                    answer(appended, RaftAnswer::Append)
+                })
             }
             RaftCall::Vote(request) => {
                 Box::pin(async move { answer(raft.vote(request).await, RaftAnswer::Vote) })
@@ -203,6 +210,9 @@ impl Inbound {
         from: NodeId,
         question: &[u8],
     ) -> Result<(u64, Vec<u8>), String> {
+        if self.raft.is_leader() {
+            self.beats.notify_one();
+        }
         let proved = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         let (read, _) = tokio::time::timeout(READ_INDEX_DEADLINE, proved)
             .await

@@ -230,10 +230,13 @@ async fn change(
 /// boot first. Until then it may still fail to start, for example with a wrong pepper, and would be
 /// a voter that is down.
 pub async fn give_votes(node: RaftNode, ledger: SharedLedger, fatal: Fatal) {
-    let mut look = tokio::time::interval(LOOK_INTERVAL);
+    let mut metrics = node.raft().server_metrics();
     loop {
+        let members = metrics.borrow_watched().membership_config.clone();
+        let has_learners = members.membership().learner_ids().next().is_some();
         tokio::select! {
-            _ = look.tick() => {}
+            () = tokio::time::sleep(LOOK_INTERVAL), if has_learners => {}
+            Ok(()) = metrics.changed(), if !has_learners => {}
             () = fatal.stopping() => return,
         }
         let Some(ready) = with_the_log(&node.raft().metrics().borrow_watched()) else {

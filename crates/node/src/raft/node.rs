@@ -128,10 +128,12 @@ impl RaftNode {
                 stopping.clone(),
             );
             tasks.spawn(guard("the storage watcher", Box::pin(looking)));
+            let beats = Arc::new(tokio::sync::Notify::new());
             let beating = heartbeat::run(
                 raft.clone(),
                 transport.clone(),
                 settings.clone(),
+                beats.clone(),
                 standing.clone(),
                 stopping.clone(),
             );
@@ -152,6 +154,7 @@ impl RaftNode {
                 hooks,
                 incoming: Arc::new(move || store.incoming_path()),
                 transfer: watch::Sender::default(),
+                beats,
             };
             let shared = RaftShared {
                 own,
@@ -397,10 +400,10 @@ async fn look_after(
     let mut failure = store.failure();
     let mut metrics = raft.metrics();
     let (mut newest, mut next_request, mut next_purge) = (None, Instant::now(), Instant::now());
-    let mut tick = tokio::time::interval(LOOK_INTERVAL);
+
     loop {
         tokio::select! {
-            _ = tick.tick() => {}
+            () = tokio::time::sleep(LOOK_INTERVAL) => {}
             // The sender is dropped when Raft's core ends, and the metrics then hold its final
             // error.
             _ = metrics.changed() => {}

@@ -37,6 +37,7 @@ use startup::{Acceptor, Starting};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tollgate_core::base::ids::{Boot, Incarnation, NodeId};
@@ -207,6 +208,19 @@ impl Server {
         config: ServerConfig,
         version: u32,
     ) -> BoxFuture<'static, Result<Self, ServerError>> {
+        Box::pin(async move { Self::start_beside(config, version, Handle::current()).await })
+    }
+
+    /// Like [`Self::start_up_to_version`], but the HTTP listeners, deliveries and backups run on
+    /// another runtime, so that they share only the ledger's lock with Raft and the issuer.
+    ///
+    /// # Errors
+    /// [`ServerError`]: nothing is left running.
+    pub fn start_beside(
+        config: ServerConfig,
+        version: u32,
+        other: Handle,
+    ) -> BoxFuture<'static, Result<Self, ServerError>> {
         Box::pin(async move {
             config.validate()?;
             let cluster = Name::new(&config.cluster)?;
@@ -296,6 +310,9 @@ impl Server {
                 "the task that detects this node's removal",
                 Box::pin(removal),
             );
+            let mut spawn = |what, part: BoxFuture<'static, ()>| {
+                parts.spawn_on(fatal.clone().guard(what, part), &other);
+            };
             if let Some(schedule) = state.backup_schedule.clone() {
                 let taking =
                     schedule.run(state.consensus.clone(), state.ledger.clone(), fatal.clone());
@@ -432,7 +449,7 @@ impl Server {
                 }
             }
             // The issuer returns its pools, for which Raft must still run.
-            drop(tokio::time::timeout(STOP_DEADLINE, &mut self.issuer_task).await);
+            drop(tokio::time::timeout(4 * STOP_DEADLINE, &mut self.issuer_task).await);
             if reason == StopReason::Asked {
                 self.leaving().hand_over_leadership().await;
             }

@@ -6,13 +6,15 @@
 //!
 //! 1. The changes are written in packed form, under `d` + checkpoint number + part.
 //! 2. The checkpoint record `c` is updated to name them. This is the commit point.
-//! 3. The changes are copied to their records (`r` + generation + key) in small batches, and the
+//! 3. The changes are copied to their records (`r` + generation + key) one by one, and the
 //!    packed form is deleted.
 //!
 //! A start that finds packed changes named by `c` repeats step 3. Installing a snapshot writes a
 //! complete new generation and then switches `c` to it, so a crash leaves either the old state or
 //! the new one.
 
+use super::pace::Pace;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,8 +29,11 @@ use super::state::AppliedPosition;
 use super::store::StoreShared;
 use crate::raft_types::{LogId, StoredMembership, form};
 
-/// How many records are written in one batch. A batch locks the store for about a millisecond.
-const SPREAD_SLICE: usize = 128;
+/// How many changed records of each table are copied at once, while the machine is locked.
+const COPY_SLICE: usize = 64;
+
+/// The most slices of one checkpoint, because records may change faster than they are copied.
+const COPY_SLICES_MAX: usize = 1 << 15;
 
 /// How many bytes of changes are packed into one record. A larger change gets its own record.
 const PACK_BYTES: usize = 48 * 1024;
@@ -190,13 +195,29 @@ pub(crate) fn put(state: &sled::Tree, checkpoint: &StateCheckpoint) -> Result<()
 /// Writes the changes since the last checkpoint, if anything was applied. It does not sync. The
 /// log's next sync makes the checkpoint durable, and until then the state can be replayed from the
 /// log.
-pub(crate) fn write(shared: &StoreShared, gate: &mut Gate) -> Result<(), StoreError> {
+pub(crate) fn write(
+    shared: &StoreShared,
+    gate: &mut Gate,
+    mut pace: Pace<'_>,
+) -> Result<(), StoreError> {
+    if shared.applied().last == gate.current.applied {
+        return Ok(());
+    }
+    // A later copy of a record replaces an earlier one.
+    let mut changes = BTreeMap::new();
+    for _ in 0..COPY_SLICES_MAX {
+        let slice = shared.machine_mut()?.take_some_dirty(COPY_SLICE);
+        let is_last = slice.len() < COPY_SLICE;
+        changes.extend(slice);
+        if is_last {
+            break;
+        }
+        pace.rest();
+    }
     let (dirty, audit, applied, digest) = {
         let mut machine = shared.machine_mut()?;
         let applied: AppliedPosition = shared.applied().clone();
-        if applied.last == gate.current.applied {
-            return Ok(());
-        }
+
         (
             machine.capture_dirty(),
             machine.take_audit(),
@@ -219,8 +240,10 @@ pub(crate) fn write(shared: &StoreShared, gate: &mut Gate) -> Result<(), StoreEr
         put_audit(&shared.audit, sequence, &content)?;
         next.audit_head = next.audit_head.max(Some(sequence));
     }
-    let packs = pack(dirty());
+    changes.extend(dirty());
+    let packs = pack(changes);
     for pack in &packs {
+        pace.rest();
         let key = changes_key(next.number, next.parts);
         let value = record::wrap(&key, &record::encode(pack)?);
         shared
@@ -232,13 +255,13 @@ pub(crate) fn write(shared: &StoreShared, gate: &mut Gate) -> Result<(), StoreEr
     put(&shared.state, &next)?;
     gate.current = next;
     for pack in &packs {
-        spread(&shared.state, gate.current.generation, pack)?;
+        spread(&shared.state, gate.current.generation, pack, &mut pace)?;
     }
     drop_changes(&shared.state, &mut gate.current)
 }
 
 /// Divides changes into records of bounded size.
-fn pack(dirty: Vec<RecordChange>) -> Vec<Packed> {
+fn pack(dirty: impl IntoIterator<Item = RecordChange>) -> Vec<Packed> {
     let mut packs = Vec::new();
     let mut pack = Packed::new();
     let mut bytes = 0;
@@ -258,17 +281,20 @@ fn pack(dirty: Vec<RecordChange>) -> Vec<Packed> {
 }
 
 /// Writes packed changes to their records; again changes nothing.
-fn spread(state: &sled::Tree, generation: u32, pack: &Packed) -> Result<(), StoreError> {
-    for slice in pack.chunks(SPREAD_SLICE) {
-        let mut batch = sled::Batch::default();
-        for (key, content) in slice {
-            let full = state_key(generation, key);
-            match content {
-                Some(content) => batch.insert(full.as_slice(), wrap_state(&full, content)?),
-                None => batch.remove(full),
-            }
-        }
-        state.apply_batch(batch).doing("write a checkpoint to")?;
+fn spread(
+    state: &sled::Tree,
+    generation: u32,
+    pack: &Packed,
+    pace: &mut Pace<'_>,
+) -> Result<(), StoreError> {
+    for (key, content) in pack {
+        let full = state_key(generation, key);
+        let written = match content {
+            Some(content) => state.insert(&full, wrap_state(&full, content)?),
+            None => state.remove(full),
+        };
+        written.doing("write a checkpoint to")?;
+        pace.rest();
     }
     Ok(())
 }
@@ -305,7 +331,7 @@ fn finish(state: &sled::Tree, current: &mut StateCheckpoint) -> Result<(), Store
         let value = state.get(&key).doing("read from")?;
         let value = value.ok_or_else(|| StoreError::damaged(name(), "nothing", "a record"))?;
         let pack: Packed = record::decode(record::unwrap(&key, &value, name)?, name)?;
-        spread(state, current.generation, &pack)?;
+        spread(state, current.generation, &pack, &mut Pace::hurried())?;
     }
     drop_changes(state, current)?;
     for item in state.scan_prefix([PREFIX_CHANGES]) {
@@ -368,8 +394,14 @@ pub(crate) fn run(
             // meanwhile.
             if let Ok(mut gate) = shared.gate.clone().try_lock_owned() {
                 let began = Instant::now();
-                if closing || began >= due || shared.machine_mut()?.needs_checkpoint() {
-                    write(shared, &mut gate)?;
+                let is_urgent = closing || shared.machine_mut()?.needs_checkpoint();
+                if is_urgent || began >= due {
+                    let pace = if is_urgent {
+                        Pace::hurried()
+                    } else {
+                        Pace::background(shared)
+                    };
+                    write(shared, &mut gate, pace)?;
                     due = began + pause_after(began.elapsed());
                 }
                 if gate.leftovers {

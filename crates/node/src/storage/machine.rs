@@ -99,6 +99,13 @@ pub trait Machine: Any + Send + Sync {
         Box::new(move || changes)
     }
 
+    /// Takes a part of the changed records that is quick to copy. A record that changes afterwards is
+    /// taken again. The store calls this until it gets fewer than `least`, and leaves the rest to
+    /// [`Machine::capture_dirty`], so that it never holds the lock for long.
+    fn take_some_dirty(&mut self, _least: usize) -> Vec<RecordChange> {
+        Vec::new()
+    }
+
     /// True if so much waits in memory for the next checkpoint that it should not be put off.
     fn needs_checkpoint(&self) -> bool {
         false

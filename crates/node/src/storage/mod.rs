@@ -29,6 +29,7 @@ mod log;
 mod lookup;
 mod machine;
 mod mark;
+mod pace;
 mod recent;
 mod record;
 mod snapshot;

@@ -11,6 +11,7 @@
 //! A file gets its final name only when it is complete. A file from another cluster or incarnation
 //! is rejected.
 
+use super::pace::Pace;
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt;
@@ -417,8 +418,10 @@ pub(crate) fn write(
         .and_then(|()| out.put(&head))
         .and_then(|()| out.put(&crc32fast::hash(&head).to_le_bytes()))
         .at("write", &part)?;
+    let mut pace = Pace::background(shared);
     let mut counts = [0_u64; 2];
     for item in checkpoint::records(&shared.state, frozen.generation) {
+        pace.rest();
         let (key, content) = item?;
         out.put_part(KIND_STATE, &key, &content)
             .at("write", &part)?;
@@ -426,6 +429,7 @@ pub(crate) fn write(
     }
     let audited = frozen.audit_head.map_or(0, |head| head.saturating_add(1));
     for item in shared.audit.range(..audited.to_be_bytes()) {
+        pace.rest();
         let (key, value) = item.doing("read from")?;
         let sequence = super::log::index_of(&key)?;
         let content = record::unwrap(&key, &value, || checkpoint::audit_name(sequence))?;

@@ -4,6 +4,7 @@
 //! The machine is behind a lock. The rest of the node reads it through its own handle, and only
 //! this module writes to it. A snapshot from another cluster is rejected.
 
+use super::pace::Pace;
 use std::io;
 use std::sync::Arc;
 
@@ -96,7 +97,12 @@ impl RaftStateMachine<TypeConfig> for StateStore {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
+        let mut is_first = true;
         while let Some((entry, responder)) = entries.try_next().await? {
+            if !std::mem::take(&mut is_first) {
+                // A series of full entries takes longer than heartbeats on this thread can wait.
+                tokio::task::yield_now().await;
+            }
             let index = entry.log_id.index;
             let replies = self.apply_one(entry, responder.is_some())?;
             self.shared.applied_index.send_replace(Some(index));
@@ -107,7 +113,8 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         Ok(())
     }
 
-    /// Writes a checkpoint and freezes it. Unless `force` is set, it returns `None` while a
+    /// Reserves the stored state for a builder. No entry is applied until this returns, so the builder
+    /// writes the checkpoint. Unless `force` is set, it returns `None` while a
     /// checkpoint, a backup or another snapshot uses the stored state.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let gate = self.shared.gate.clone();
@@ -116,16 +123,9 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         } else {
             gate.try_lock_owned().ok()?
         };
-        let shared = self.shared.clone();
-        let frozen = off_thread(move || {
-            let mut gate = gate;
-            checkpoint::write(&shared, &mut gate)?;
-            Ok(gate)
-        })
-        .await;
         Some(SnapshotBuilder {
             shared: self.shared.clone(),
-            frozen: Some(frozen),
+            frozen: Some(gate),
         })
     }
 
@@ -254,24 +254,25 @@ fn install(
     shared.replace_snapshot(file)
 }
 
-/// Builds one snapshot from a frozen checkpoint.
+/// Writes a checkpoint, and builds one snapshot from it.
 pub struct SnapshotBuilder {
     shared: Arc<StoreShared>,
-    frozen: Option<Result<OwnedMutexGuard<Gate>, StoreError>>,
+    frozen: Option<OwnedMutexGuard<Gate>>,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let Some(frozen) = self.frozen.take() else {
+        let Some(mut gate) = self.frozen.take() else {
             return Err(io::Error::other(
                 "this builder has already built its snapshot",
             ));
         };
-        let gate = frozen?;
+
         let shared = self.shared.clone();
         let (gate, file) = off_thread(move || {
+            checkpoint::write(&shared, &mut gate, Pace::background(&shared))?;
             let file = snapshot::write(&shared, &gate.current)?;
             Ok((gate, file))
         })

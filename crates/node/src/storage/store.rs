@@ -8,6 +8,7 @@
 //! against the mark, and checks the state against its digest. Only then is the start counted.
 //! [`super::log`] and [`super::state`] are the two halves that openraft receives.
 
+use crate::base::blocking;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::panic::AssertUnwindSafe;
@@ -129,7 +130,8 @@ impl StoreShared {
     /// Locks the machine for writing. Fails if an earlier apply panicked, so that the node stops
     /// and does not diverge.
     pub(crate) fn machine_mut(&self) -> Result<RwLockWriteGuard<'_, dyn Machine>, StoreError> {
-        self.machine.write().map_err(|_| StoreError::Stopped {
+        let locked = blocking::lock(self.machine.try_write(), || self.machine.write());
+        locked.map_err(|_| StoreError::Stopped {
             words: "the state machine panicked in an earlier apply".into(),
         })
     }
@@ -145,6 +147,11 @@ impl StoreShared {
         if let Some(id) = upto {
             self.covered.fetch_max(id.index + 1, Ordering::AcqRel);
         }
+    }
+
+    /// True once the store is being closed, or if it has no threads of its own.
+    pub(crate) fn is_closing(&self) -> bool {
+        hold(&self.wake).is_none()
     }
 
     pub(crate) fn wake_checkpointer(&self) {

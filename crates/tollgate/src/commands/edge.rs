@@ -4,6 +4,7 @@ use super::supervisor::{self, CLUSTER_WAIT};
 use crate::cli::args::Config;
 use crate::cli::input::read_at_most;
 use crate::cli::output::Failure;
+use crate::cli::runtime::start_apart;
 use crate::cli::settings::{EDGE_PREFIX, ProcessEnvironment, invalid, parse_toml};
 use serde::Deserialize;
 use std::path::Path;
@@ -133,10 +134,11 @@ pub(super) async fn announce(
     })
 }
 
-/// Starts an edge. A wrong setting or certificate is a usage error.
+/// Starts an edge on a thread of its own, so that its periodic work never delays a check from memory.
+/// A wrong setting or certificate is a usage error.
 async fn connect(config: EdgeSettings) -> Result<Edge, Failure> {
-    Edge::connect_with(config)
-        .await
+    start_apart("edge-driver", 1, Edge::connect_with(config))
+        .await?
         .map_err(|error| match error {
             EdgeError::Config(_) | EdgeError::Tls(_) | EdgeError::OtherCluster { .. } => {
                 Failure::usage(error)

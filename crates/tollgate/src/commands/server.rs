@@ -3,6 +3,7 @@
 use super::supervisor::{self, CLUSTER_WAIT};
 use crate::cli::args::{ExitCodes, ServerArgs};
 use crate::cli::output::{Exit, Failure};
+use crate::cli::runtime::start_apart;
 use crate::cli::settings::combined::CombinedFile;
 use crate::cli::settings::{NODE_PREFIX, ProcessEnvironment, invalid};
 use std::path::Path;
@@ -36,7 +37,7 @@ pub(crate) async fn run_up_to_version(args: &ServerArgs, version: u32) -> Result
     ProcessEnvironment::read(NODE_PREFIX)
         .map_err(Failure::usage)?
         .log();
-    let started = Server::start_up_to_version(config, version).await;
+    let started = start(config, version).await?;
     let server = started.map_err(|error| failure(&error, args.exit_codes))?;
     let wait = async |stop: StopSignal<'_>| {
         supervisor::report_started();
@@ -44,6 +45,22 @@ pub(crate) async fn run_up_to_version(args: &ServerArgs, version: u32) -> Result
         Ok(())
     };
     run_beside(server, args.exit_codes, terminated, wait).await
+}
+
+/// Starts a node. Raft, the issuer and the connections of edges get one thread for every four that the
+/// command's runtime has.
+pub(super) async fn start(
+    config: ServerConfig,
+    version: u32,
+) -> Result<Result<Server, ServerError>, Failure> {
+    let runtime = tokio::runtime::Handle::current();
+    let threads = runtime.metrics().num_workers().div_ceil(4);
+    start_apart(
+        "node",
+        threads,
+        Server::start_beside(config, version, runtime),
+    )
+    .await
 }
 
 /// Completes when the process is asked to stop, or when its node has ended.

@@ -11,6 +11,7 @@ use crate::cli::output::{Exit, Failure};
 use crate::cli::settings::combined::CombinedFile;
 use crate::cli::settings::{EDGE_PREFIX, NODE_PREFIX, ProcessEnvironment, invalid};
 use std::path::Path;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_edge::{Edge, EdgeSettings};
 use tollgate_gateway::{Gateway, GatewayConfig};
 use tollgate_node::config::ServerConfig;
@@ -52,7 +53,7 @@ pub async fn run(args: &StandaloneArgs) -> Result<(), Failure> {
         environment.map_err(Failure::usage)?.log();
     }
     refuse_lost_data(&node, args.exit_codes).await?;
-    let started = Server::start(node).await;
+    let started = server::start(node, CLUSTER_VERSION).await?;
     let standalone = Standalone {
         server: started.map_err(|error| server::failure(&error, args.exit_codes))?,
         gateway: file.gateway(),

@@ -754,6 +754,7 @@ fn what_nodes_send() {
             NodeMessage::Estimates(crate::golden_estimates::answers()),
             NodeMessage::Relay(crate::golden_relay::messages().remove(4)),
             NodeMessage::DirectReport(crate::golden_direct_reports::counted()),
+            crate::golden_estimates::with_lookup(),
         ],
     );
 }

@@ -9,6 +9,9 @@ use tollgate_core::base::ids::{Boot, Incarnation, Rev, Revision, Seq};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::estimates::{Estimate, EstimateAsk, EstimateAsks, Estimates};
+use tollgate_core::protocol::message::{
+    FirstShares, NodeMessage, ResolveAnswer, ResolveOutcome, Shares,
+};
 
 fn account() -> AccountId {
     AccountId::parse("live/acme/-/customer/calls/open").unwrap()
@@ -46,4 +49,19 @@ pub(crate) fn answers() -> Tagged<Estimates> {
         last_report: Seq(17),
         estimates: estimates.map(|estimate| (account(), estimate)).into(),
     })
+}
+
+pub(crate) fn with_lookup() -> NodeMessage {
+    let (Tagged(estimates), slots) = (answers(), Vec::new());
+    let answer = ResolveAnswer {
+        nonce: 77,
+        revision: estimates.revision,
+        outcome: ResolveOutcome::Invalid,
+        lease: None,
+    };
+    let shares = Shares {
+        boot: Boot(7),
+        slots,
+    };
+    NodeMessage::ResolveWithShares(answer, Box::new(FirstShares { shares, estimates }))
 }

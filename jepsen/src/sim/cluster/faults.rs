@@ -23,6 +23,17 @@ impl Cluster {
         self.world.network.loses = Some(|it| matches!(it, Wire::ToNode(_, EdgeMessage::Lease(_))));
     }
 
+    /// Loses the answers to lookups that bring shares, until [`Cluster::heal`].
+    pub fn lose_first_shares(&mut self) {
+        self.world.network.loses =
+            Some(|it| matches!(it, Wire::ToEdge(_, NodeMessage::ResolveWithShares(..))));
+    }
+
+    /// Loses what edges say about rates, until [`Cluster::heal`].
+    pub fn lose_demands(&mut self) {
+        self.world.network.loses = Some(|it| matches!(it, Wire::ToNode(_, EdgeMessage::Demand(_))));
+    }
+
     /// Loses the answers to the calls between edges, until [`Cluster::heal`].
     pub fn lose_relayed_answers(&mut self) {
         self.world.network.loses = Some(
@@ -61,7 +72,12 @@ impl Cluster {
         });
     }
 
-    fn issuer_of(&self, customer: &str) -> usize {
+    /// The node that owns the slot of a customer.
+    ///
+    /// # Panics
+    /// Panics if none does.
+    #[must_use]
+    pub fn issuer_of(&self, customer: &str) -> usize {
         let owner = self.ledger().route(Slot::of(customer)).owner;
         let mut nodes = self.world.nodes.iter();
         let found = nodes.position(|node| owner.is_some_and(|(id, _)| id == node.id()));

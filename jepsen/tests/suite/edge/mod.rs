@@ -8,6 +8,7 @@ mod estimates;
 mod guessing;
 mod leases;
 mod outages;
+mod quiet;
 mod rates;
 mod real_usage;
 mod reservations;

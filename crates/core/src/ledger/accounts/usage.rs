@@ -207,6 +207,10 @@ impl UsageTable {
     pub(crate) fn take_dirty(&mut self) -> BTreeSet<UsageKey> {
         self.records.take_dirty()
     }
+
+    pub(crate) fn take_some_dirty(&mut self, most: usize) -> BTreeSet<UsageKey> {
+        self.records.take_some_dirty(most)
+    }
 }
 
 /// The first hour of the day (UTC) that an hour lies in.

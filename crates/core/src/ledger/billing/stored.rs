@@ -118,6 +118,41 @@ impl BillingTables {
         .fold(0, u128::wrapping_add)
     }
 
+    pub(in crate::ledger) fn take_some_dirty(
+        &mut self,
+        most: usize,
+    ) -> impl Iterator<Item = BillingKey> {
+        (self
+            .open
+            .take_some_dirty(most)
+            .into_iter()
+            .map(BillingKey::Open))
+        .chain(
+            self.totals
+                .take_some_dirty(most)
+                .into_iter()
+                .map(BillingKey::Total),
+        )
+        .chain(
+            self.subtotals
+                .take_some_dirty(most)
+                .into_iter()
+                .map(BillingKey::Subtotal),
+        )
+        .chain(
+            self.unsealed
+                .take_some_dirty(most)
+                .into_iter()
+                .map(BillingKey::Unsealed),
+        )
+        .chain(
+            self.unsealed_parts
+                .take_some_dirty(most)
+                .into_iter()
+                .map(BillingKey::UnsealedParts),
+        )
+    }
+
     pub(in crate::ledger) fn take_dirty(&mut self) -> impl Iterator<Item = BillingKey> {
         let head = self.head().clone();
         (self.handover.take_changed(&head).map(BillingKey::Archive))

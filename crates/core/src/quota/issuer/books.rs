@@ -94,6 +94,15 @@ impl SlotBooks {
         self.active.keys().chain(self.idle.keys())
     }
 
+    /// The accounts of all books except the idle ones without a reserve.
+    pub(super) fn unsettled(&self) -> impl Iterator<Item = &AccountId> {
+        let reserves = self.idle.iter().filter(|(_, book)| book.available > 0);
+        self.active
+            .iter()
+            .chain(reserves)
+            .map(|(account, _)| account)
+    }
+
     /// All books, for planted faults only.
     pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Book> {
         self.active.append(&mut self.idle);

@@ -22,6 +22,8 @@ const KEPT_MS: u64 = 2000;
 const UNDER_WAY_MS: u64 = 200;
 /// A return that the ledger has not confirmed is proposed again after this long.
 const REPEAT_MS: u64 = 500;
+/// The most returns that are proposed at once, so that a takeover does not hold up the other slots.
+const RETURNS_MAX: usize = 1024;
 
 /// The books of a slot that has moved to another issuer.
 pub(super) struct Deposed {
@@ -41,20 +43,25 @@ impl Issuer {
         deposed.any(|deposed| is_new(deposed) || !deposed.owed.is_empty())
     }
 
-    /// Starts to return the pools of a slot that has moved to another issuer.
-    pub(super) fn depose(&mut self, now: Mono, ledger: &Ledger, slot: Slot, slot_book: SlotBook) {
-        let accounts: Vec<AccountId> = slot_book.accounts.keys().cloned().collect();
-        let deposed = Deposed {
-            since: now,
-            slot_book,
-            owed: BTreeMap::new(),
-        };
-        if let Some(earlier) = self.deposed.insert(slot, deposed) {
-            self.count_stranded(&earlier);
+    /// Schedules the return of the pools of a slot that has moved to another issuer.
+    pub(super) fn depose(&mut self, now: Mono, slot: Slot, slot_book: SlotBook) {
+        let books = &slot_book.accounts;
+        for account in books.active().keys() {
+            self.busy.remove(account);
         }
-        for account in accounts {
-            self.busy.remove(&account);
-            self.return_deposed_pool(now, ledger, slot, &account);
+        let owed = books
+            .unsettled()
+            .map(|account| (account.clone(), now))
+            .collect();
+        if let Some(earlier) = self.deposed.insert(
+            slot,
+            Deposed {
+                since: now,
+                slot_book,
+                owed,
+            },
+        ) {
+            self.count_stranded(&earlier);
         }
     }
 
@@ -95,18 +102,21 @@ impl Issuer {
         }
     }
 
-    /// Repeats unconfirmed returns, and forgets slots that were lost long ago.
+    /// Proposes the next batch of returns that are new or unconfirmed, and forgets slots that were lost long ago.
     pub(super) fn repeat_deposed_returns(&mut self, now: Mono, ledger: &Ledger) {
+        let mut room = RETURNS_MAX;
         for slot in Vec::from_iter(self.deposed.keys().copied()) {
             let mut after = Bound::Unbounded;
-            while let Some((account, due)) = self.next_owed(slot, after) {
+            while room > 0
+                && let Some((account, due)) = self.next_owed(slot, after)
+            {
                 self.counts.looked_at = self.counts.looked_at.saturating_add(1);
                 self.return_deposed_pool(now, ledger, slot, &account);
                 // The returns of a slot travel together, so the later ones are still on their way too.
                 if now < due && self.owes(slot, &account) {
                     break;
                 }
-                after = Bound::Excluded(account);
+                (after, room) = (Bound::Excluded(account), room.saturating_sub(1));
             }
         }
         self.deposed
@@ -171,6 +181,7 @@ impl Issuer {
     fn count_stranded(&mut self, deposed: &Deposed) {
         let books = deposed.slot_book.accounts.active();
         let left = books.values().map(Book::unreturned);
+        let left = left.chain([deposed.slot_book.accounts.pooled()]);
         self.counts.stranded = left.fold(self.counts.stranded, Units::saturating_add);
     }
 }

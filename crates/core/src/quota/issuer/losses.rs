@@ -78,6 +78,16 @@ struct LossCount {
 }
 
 impl LossCounter {
+    /// When there is next something to do, unless the ledger changes.
+    pub(super) fn due_at(&self) -> Option<Mono> {
+        let is_idle = self.sweep.is_done() && self.due.is_empty() && self.running.is_empty();
+        if is_idle {
+            self.second_sweep_at
+        } else {
+            Some(Mono(0))
+        }
+    }
+
     /// Notes that a check was refused, perhaps because units are lost.
     pub(super) fn note_refusal(&mut self, account: &AccountId) {
         if self.seen.is_some() && self.due.len() < DUE_MAX && !self.due.contains_key(account) {
@@ -129,6 +139,7 @@ impl Issuer {
     }
 
     fn sweep(&mut self, now: Mono, ledger: &Ledger) {
+        let is_strained = self.is_strained();
         let losses = &mut self.losses;
         let seen = (
             ledger.boots_fenced(),
@@ -141,7 +152,7 @@ impl Issuer {
         } else if losses.second_sweep_at.take_if(|at| *at <= now).is_some() {
             losses.sweep.add_all();
         }
-        if losses.due.len() >= SCANNED_MAX {
+        if losses.due.len() >= SCANNED_MAX || is_strained {
             return;
         }
         for account in losses.sweep.next(ledger, SCANNED_MAX) {

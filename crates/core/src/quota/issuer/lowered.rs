@@ -18,7 +18,7 @@ use crate::protocol::message::{Held, Recall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The most accounts that one timeout examines for a lowered limit.
-const SCANNED_MAX: usize = 4096;
+const SCANNED_MAX: usize = 1024;
 /// The most accounts that one timeout recalls. An edge's queue has room for their messages.
 const RECALLED_MAX: usize = 256;
 /// An edge that has not answered, or still has units, is asked again after this long.
@@ -52,6 +52,14 @@ struct TakeBack {
 }
 
 impl Lowered {
+    /// True if nothing is left to do until the ledger changes again.
+    pub(super) fn is_idle(&self, ledger: &Ledger) -> bool {
+        self.index_seen == ledger.index()
+            && self.queue.is_empty()
+            && self.changed.is_done()
+            && self.scan.is_done()
+    }
+
     /// Call this when an edge connects, because it has missed the earlier recalls.
     pub(super) fn handle_connected(&mut self) {
         if self.has_found_any {

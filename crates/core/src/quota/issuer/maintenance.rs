@@ -151,7 +151,8 @@ impl Issuer {
         self.counts.looked_at = self.counts.looked_at.saturating_add(looked_at as u64);
     }
 
-    /// Returns the pools that were found idle, unless that was done within [`RETURN_EVERY_MS`].
+    /// Returns a batch of the pools that were found idle, unless all were returned within
+    /// [`RETURN_EVERY_MS`].
     pub(super) fn return_idle_pools(&mut self, now: Mono, ledger: &Ledger) {
         if self.idle_pools.is_empty()
             || self
@@ -160,8 +161,10 @@ impl Issuer {
         {
             return;
         }
-        self.returned_at = Some(now);
-        for account in std::mem::take(&mut self.idle_pools) {
+        let batch = std::iter::from_fn(|| self.idle_pools.pop_first());
+        let batch: Vec<_> = batch.take(MAINTENANCE_BATCH).collect();
+        self.returned_at = self.idle_pools.is_empty().then_some(now);
+        for account in batch {
             let slot = account.slot();
             let returns_at = self.pool_returns_at(ledger, &account);
             // The next visit marks the book as idle, or finds that its pool is in use again.

@@ -59,7 +59,10 @@ const HELD_MAX: usize = 8;
 /// How long such a request is kept. Its edge has repeated it by then.
 const HELD_MS: u64 = 2000;
 /// The most busy accounts that one call of [`Issuer::handle_applied`] serves.
-const BUSY_BATCH: usize = 4096;
+const BUSY_BATCH: usize = 256;
+/// Prefetching and the search for lost units pause while this many accounts are busy, so that they do
+/// not delay the positions for which checks are waiting.
+const STRAINED_ACCOUNTS: usize = 64;
 /// The most bytes of account names and totals in one position, so that it fits into a log entry.
 const POSITION_BYTES_MAX: usize = 32 * 1024;
 /// The size of a position's line without the account's name: two totals of 9 bytes, and two
@@ -145,6 +148,8 @@ pub struct Issuer {
     releasing: BTreeMap<Slot, Mono>,
     /// The slots that have moved to another issuer.
     deposed: BTreeMap<Slot, Deposed>,
+    /// The last slot whose pools [`Self::wind_down`] has returned.
+    wound_down: Option<Slot>,
     /// When a `Tick` was last requested.
     tick_asked_at: Option<Mono>,
     rounds: MaintenanceRounds,
@@ -181,6 +186,7 @@ impl Issuer {
             busy_from: None,
             releasing: BTreeMap::new(),
             deposed: BTreeMap::new(),
+            wound_down: None,
             tick_asked_at: None,
             rounds: MaintenanceRounds::default(),
             prefetch: Prefetch::default(),
@@ -434,8 +440,33 @@ impl Issuer {
         next
     }
 
-    /// Does the periodic work: retries, recall timeouts and maintenance. Call this every 50 to 100
-    /// ms.
+    /// When [`Self::handle_timeout`] next has something to do, or `None` if only an input can give it
+    /// work. While this is in the past, call it every 50 to 100 ms.
+    #[must_use]
+    pub fn next_upkeep(&self, ledger: &Ledger) -> Option<Mono> {
+        let is_idle = self.busy.is_empty()
+            && self.held.is_empty()
+            && self.releasing.is_empty()
+            && self.deposed.is_empty()
+            && self.idle_pools.is_empty()
+            && self.watermarks_from.is_none()
+            && self.watermarks_fenced == ledger.boots_fenced()
+            && !self.prefetch.is_running
+            && self.lowered.is_idle(ledger);
+        let due = [
+            (!is_idle).then_some(Mono(0)),
+            self.rounds.due_at(ledger),
+            self.losses.due_at(),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    /// True if work that no check is waiting for should pause.
+    fn is_strained(&self) -> bool {
+        self.busy.len() >= STRAINED_ACCOUNTS
+    }
+
+    /// Does the periodic work: retries, recall timeouts and maintenance.
     pub fn handle_timeout(&mut self, now: Mono, ledger: &Ledger) {
         self.take_back_released(now);
         self.handle_applied(now, ledger);
@@ -530,9 +561,10 @@ impl Issuer {
         for slot in lost {
             if let Some(book) = self.slots.remove(&slot) {
                 self.positions.remove(&(slot, book.epoch));
-                self.depose(now, ledger, slot, book);
+                self.depose(now, slot, book);
             }
         }
+        self.repeat_deposed_returns(now, ledger);
         for route in ledger.routes().filter(|route| route.owner == me) {
             // Even a slot without leases needs a book, because edges may surrender carried units
             // after it has moved.

@@ -3,8 +3,7 @@
 //! After a start, a takeover or the beginning of a month, no account has a reserve, and the first
 //! request of each customer waits for a commit. When many such requests come in a short time, the
 //! issuer goes through the catalog's keys once and acquires the reserves of all their accounts. A
-//! hundred accounts then share one log entry. A cluster with few customers never does this, and
-//! neither does one with very many.
+//! hundred accounts then share one log entry. A cluster with few customers never does this.
 
 use super::Issuer;
 use super::reserve::{self, SLOT_RESERVES_MAX};
@@ -22,15 +21,8 @@ const RUSH_LEASES: u32 = 32;
 const RUSH_MS: u64 = 2000;
 /// The pause from the beginning of a pass to the next, unless slots have moved.
 const PAUSE_MS: u64 = 600_000;
-/// A larger catalog gets no pass. Most of its customers do not call soon, and acquiring their reserves
-/// would load the nodes just when they are busiest. Each takeover would also begin another pass.
-const CATALOG_KEYS_MAX: usize = 16_384;
 /// The most keys that one timeout examines.
-const KEYS_MAX: usize = 512;
-/// A pass waits while this many accounts are busy, so that it does not delay the positions for which
-/// checks are waiting.
-const BUSY_MAX: usize = 128;
-
+const KEYS_MAX: usize = 256;
 /// A pass leaves a slot alone once it has this many active books and reserves. The other places for
 /// reserves are kept for customers who do call.
 const SLOT_BOOKS_MAX: usize = SLOT_RESERVES_MAX / 8 * 7;
@@ -42,7 +34,7 @@ pub(super) struct Prefetch {
     rush: (Mono, u32),
     /// When the last pass began, and the index of the slot table at that time.
     began: Option<(Mono, u64)>,
-    is_running: bool,
+    pub(super) is_running: bool,
     /// The last key that the running pass has examined.
     after: Option<Name>,
 }
@@ -57,9 +49,7 @@ impl Prefetch {
         let is_recent = |(at, routes): (Mono, u64)| {
             now.since_ms(at) < PAUSE_MS && routes == ledger.routes_index()
         };
-        let [.., keys] = ledger.catalog().sizes();
-        let fits = keys <= CATALOG_KEYS_MAX;
-        if self.rush.1 >= RUSH_LEASES && fits && !self.began.is_some_and(is_recent) {
+        if self.rush.1 >= RUSH_LEASES && !self.began.is_some_and(is_recent) {
             self.began = Some((now, ledger.routes_index()));
             (self.is_running, self.after) = (true, None);
         }
@@ -85,7 +75,7 @@ impl Issuer {
         let after = self.prefetch.after.clone();
         let mut keys = ledger.catalog().keys_after(after.as_ref());
         for _ in 0..KEYS_MAX {
-            if self.busy.len() >= BUSY_MAX {
+            if self.is_strained() {
                 return;
             }
             let Some(key) = keys.next().filter(|_| !self.connected.is_empty()) else {
@@ -99,13 +89,18 @@ impl Issuer {
         }
     }
 
-    /// The current quota accounts of a live key, if this issuer is leasing for its customer.
+    /// The current quota accounts of a live key, if this issuer is leasing for its customer and
+    /// has room for more reserves.
     fn quotas_of(&self, ledger: &Ledger, key: &Key) -> Vec<AccountId> {
         let catalog = ledger.catalog();
         let license = catalog.license(key.license.as_str());
         let slot = license.map(|license| Slot::of(license.customer.as_str()));
-        let is_leasing =
-            |slot| self.slots.contains_key(&slot) && !self.releasing.contains_key(&slot);
+        let is_leasing = |slot| {
+            let books = self.slots.get(&slot).map(|slot| &slot.accounts);
+            let has_room = books
+                .is_some_and(|it| it.active().len().saturating_add(it.reserves()) < SLOT_BOOKS_MAX);
+            has_room && !self.releasing.contains_key(&slot)
+        };
         if key.environment != Environment::Live || !slot.is_some_and(is_leasing) {
             return Vec::new();
         }
@@ -126,8 +121,7 @@ impl Issuer {
         let Some(books) = self.slots.get_mut(&slot).map(|slot| &mut slot.accounts) else {
             return;
         };
-        let has_room = books.active().len().saturating_add(books.reserves()) < SLOT_BOOKS_MAX;
-        if units > 0 && has_room && books.get(account).is_none() {
+        if units > 0 && books.get(account).is_none() {
             let out = ledger.account(account).map_or(0, |row| row.out);
             books.open(account, out).asked = Some((units, now));
             self.propose(slot, account);

@@ -11,11 +11,38 @@ use crate::base::ids::Slot;
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
 use crate::planted::planted;
+use std::ops::Bound;
 
 /// Leasing resumes for a released slot that no node has taken after this long.
 const RELEASE_MS: u64 = 2000;
 
+/// [`Issuer::wind_down`] begins no further slot while this many accounts are busy.
+const WINDING_MAX: usize = 256;
+
 impl Issuer {
+    /// Returns the pools of some more slots, while leasing continues. A node that is about to stop calls
+    /// this after each input until it returns `None`, and then releases all slots. That release is short,
+    /// however many reserves the node had. The result is the next slot to do.
+    pub fn wind_down(&mut self, now: Mono) -> Option<Slot> {
+        self.prefetch.is_running = false;
+        loop {
+            let after = self.wound_down.map_or(Bound::Unbounded, Bound::Excluded);
+            let (&slot, books) = self.slots.range((after, Bound::Unbounded)).next()?;
+            if self.busy.len() >= WINDING_MAX {
+                return Some(slot);
+            }
+            self.wound_down = Some(slot);
+            for account in Vec::from_iter(books.accounts.unsettled().cloned()) {
+                if let Some(book) = self.book_of(slot, &account).filter(|it| it.available > 0) {
+                    book.return_pool(now);
+                    book.returned_at = now;
+                    self.propose(slot, &account);
+                    self.note_busy(slot, &account);
+                }
+            }
+        }
+    }
+
     /// Stops leasing for these slots, and returns their pools to the ledger.
     pub fn release(&mut self, now: Mono, ledger: &Ledger, slots: impl IntoIterator<Item = Slot>) {
         self.follow_routes(now, ledger);
@@ -26,7 +53,7 @@ impl Issuer {
             }
             self.releasing.insert(slot, now);
             let book = self.slots.get(&slot);
-            let accounts = book.map(|book| book.accounts.keys().cloned().collect::<Vec<_>>());
+            let accounts = book.map(|book| book.accounts.unsettled().cloned().collect::<Vec<_>>());
             for account in accounts.unwrap_or_default() {
                 self.serve(now, ledger, slot, &account, None);
             }

@@ -4,14 +4,16 @@
 //! calls once a minute would cause both for every request. The issuer therefore keeps a small
 //! *reserve* for as long as the account is far from its limit, and answers such requests from it.
 //!
-//! A crash of the node strands its pools, so neither amount here is more than 0.1% of the quota.
+//! A crash of the node strands its pools, so neither amount here is more than 0.1% of the quota. A
+//! limit with `after_crash = "refund"` gets them back, so even a small one has a reserve. Half of its
+//! units stay in the ledger, and serve the customer from the crash until the refund.
 
 use super::Issuer;
 use crate::base::ids::Units;
 use crate::ledger::Ledger;
 use crate::model::account::AccountId;
 
-/// A quota below this has no pool. The issuer acquires only what it leases at once.
+/// A quota below this has no pool, unless it refunds. The issuer acquires only what it leases at once.
 const POOLED_QUOTA_MIN: Units = 10_000;
 /// The issuer holds at most one part in this many of a quota without a request for it.
 const POOL_PART: Units = 1000;
@@ -22,7 +24,7 @@ const RESERVE_MAX: Units = 256;
 /// An account keeps its reserve while at least one part in this many of its included units is free.
 const FAR_PART: Units = 10;
 /// The most reserves of one slot that no edge is leasing from. A node that shuts down has to return
-/// all of them within two seconds.
+/// all of them first.
 pub(super) const SLOT_RESERVES_MAX: usize = 128;
 
 /// How much to acquire beyond what edges ask for. `scale` is the size of the quota.
@@ -30,6 +32,25 @@ pub(super) fn ahead(scale: Units, demand: Units) -> Units {
     let quiet = half(largest_reserve(scale));
     let busy = demand.saturating_mul(AHEAD_SECONDS);
     quiet.max(busy.min(largest_pool(scale)))
+}
+
+/// The reserve of a limit that refunds lost units, or 0 for any other. It is half of the included
+/// units that the ledger and the `pool` have left once `leased` more have gone to edges.
+pub(super) fn refundable(
+    ledger: &Ledger,
+    account: &AccountId,
+    (pool, leased): (Units, Units),
+) -> Units {
+    let catalog = ledger.catalog();
+    let Some(terms) = catalog
+        .refunds(account)
+        .then(|| catalog.quota_terms(account))
+        .flatten()
+    else {
+        return 0;
+    };
+    let free = (ledger.account(account)).map_or(terms.included, |row| row.room(terms.included));
+    (free.saturating_add(pool).saturating_sub(leased) / 2).min(RESERVE_MAX)
 }
 
 /// The part of a reserve that is acquired. The rest is room for what edges give back, which then needs
@@ -63,16 +84,17 @@ impl Issuer {
     pub(super) fn reserve(&self, ledger: &Ledger, account: &AccountId) -> Units {
         let slot = self.slots.get(&account.slot());
         let has_room = slot.is_some_and(|slot| slot.accounts.reserves() < SLOT_RESERVES_MAX);
-        if self.connected.is_empty() || !has_room {
+        if self.connected.is_empty() || !has_room || ledger.limit(account).is_none() {
             return 0;
         }
         let terms = ledger.catalog().quota_terms(account);
         let included = terms.map_or(0, |terms| terms.included);
         let row = ledger.account(account);
         let free = row.map_or(included, |row| row.room(included));
-        if free < included / FAR_PART || ledger.limit(account).is_none() {
-            return 0;
+        let refundable = refundable(ledger, account, (self.pool(account).min(free), 0));
+        if free < included / FAR_PART {
+            return refundable;
         }
-        largest_reserve(included)
+        largest_reserve(included).max(refundable)
     }
 }

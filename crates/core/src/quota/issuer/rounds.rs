@@ -57,14 +57,16 @@ impl MaintenanceRound {
     /// Begins a round if none is under way, and either `is_due` is set or the ledger calls for one.
     /// Returns `true` if it began one.
     fn begin(&mut self, ledger: &Ledger, is_due: bool) -> bool {
-        let has_news =
-            ledger.boots_fenced() != self.boots_fenced || ledger.time() >= self.first_over_at;
-        let begins = self.last.is_none() && (is_due || has_news);
+        let begins = self.last.is_none() && (is_due || self.has_news(ledger));
         if begins {
             self.boots_fenced = ledger.boots_fenced();
             self.first_over_at = LedgerTime::NEVER;
         }
         begins
+    }
+
+    fn has_news(&self, ledger: &Ledger) -> bool {
+        ledger.boots_fenced() != self.boots_fenced || ledger.time() >= self.first_over_at
     }
 
     fn note_window(&mut self, ledger: &Ledger, account: &AccountId) {
@@ -73,6 +75,19 @@ impl MaintenanceRound {
 }
 
 impl MaintenanceRounds {
+    /// When there is next a book to visit, unless the ledger changes.
+    pub(super) fn due_at(&self, ledger: &Ledger) -> Option<Mono> {
+        let is_running = |round: &MaintenanceRound| round.last.is_some() || round.has_news(ledger);
+        if self.active_due
+            || self.reserves_due
+            || is_running(&self.active)
+            || is_running(&self.idle)
+        {
+            return Some(Mono(0));
+        }
+        self.visits.first().map(|(at, _)| *at)
+    }
+
     /// Notes that maintenance has marked a book as idle.
     pub(super) fn note_idle(&mut self, ledger: &Ledger, account: &AccountId) {
         self.idle.note_window(ledger, account);

@@ -32,6 +32,10 @@ impl Scan {
         }
     }
 
+    pub(super) fn is_done(&self) -> bool {
+        self.current.is_none() && self.waiting.is_empty()
+    }
+
     /// Visits up to `most` accounts, and returns those that have outstanding units.
     pub(super) fn next(&mut self, ledger: &Ledger, most: usize) -> Vec<AccountId> {
         let (mut found, mut left) = (Vec::new(), most);

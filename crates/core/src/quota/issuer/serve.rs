@@ -6,7 +6,7 @@
 
 use super::book::{Book, EdgeLease};
 use super::maintenance::POOL_IDLE_MS;
-use super::reserve::ahead;
+use super::reserve::{SLOT_RESERVES_MAX, ahead, refundable};
 use super::{CONNECTING_MS, Issuer, IssuerOutput};
 use crate::base::ids::{Boot, Slot, Units};
 use crate::base::time::Mono;
@@ -50,6 +50,7 @@ impl Issuer {
             return;
         };
         let epoch = slot_book.epoch;
+        let keeps_reserves = slot_book.accounts.reserves() < SLOT_RESERVES_MAX;
         let Some(book) = slot_book.accounts.get_mut(account) else {
             return;
         };
@@ -94,9 +95,12 @@ impl Issuer {
             && wanted > 0
             && room > 0
         {
-            let ahead = ahead(scale, book.demand());
+            let mut ahead = ahead(scale, book.demand());
             if ahead > 0 && book.acquired == 0 {
                 self.prefetch.note_first_lease(now, ledger);
+            }
+            if keeps_reserves {
+                ahead = ahead.max(refundable(ledger, account, (0, wanted)));
             }
             let units = wanted.saturating_add(ahead).min(room);
             book.asked = Some((book.acquired.saturating_add(units), now));

@@ -33,6 +33,7 @@ impl<C: LesseeCell> Lessee<C> {
     /// have no demand any more. `active` must contain every account that was used after `since`, which
     /// is the time of the previous observation.
     pub fn observe_active(&mut self, now: Mono, since: Mono, active: &mut BTreeSet<AccountId>) {
+        self.ahead_at = Some(since);
         let ahead = self.is_time_to_ask_ahead(now);
         active.retain(|account| {
             let Some(row) = self.rows.get_mut(account) else {
@@ -63,11 +64,14 @@ impl<C: LesseeCell> Lessee<C> {
     /// Notes that no cell was used from its last observation until `at`, so that this time does not
     /// dilute the next measurement of demand. Call this before [`Self::observe`] if calls were left out.
     pub fn skip_until(&mut self, at: Mono) {
+        self.ahead_at = Some(at);
         self.rows.iter_mut().for_each(|(_, row)| row.skip_until(at));
     }
 
     fn is_time_to_ask_ahead(&mut self, now: Mono) -> bool {
-        let is_due = self.ahead_at.is_none_or(|at| now.since_ms(at) >= AHEAD_MS);
+        let is_due = self
+            .ahead_at
+            .is_none_or(|at| now >= at.next_multiple(AHEAD_MS));
         if is_due {
             self.ahead_at = Some(now);
         }

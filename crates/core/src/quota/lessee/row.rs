@@ -53,6 +53,8 @@ const SPREAD_MS: u64 = 500;
 const SPREAD_STEP: u64 = 193;
 /// The most replaced openings that a row remembers.
 const REPLACED_MAX: usize = 4;
+/// The usual time between two observations.
+const SAMPLE_MS: u64 = 250;
 /// A new sample of demand has the weight 1/2 if it is above the smoothed demand, and otherwise 1/8.
 const RISE_DIVISOR: u64 = 2;
 const FALL_DIVISOR: u64 = 8;
@@ -105,6 +107,8 @@ pub(super) struct LeasedAccount<C> {
     used_at: Mono,
     /// The longest recent pause between two uses. It shrinks with each sample that finds usage.
     unused_ms: u64,
+    /// True if the cell is low, and is refilled with the next periodic request.
+    awaits_refill: bool,
     refusal: Option<(Refusal, Revision)>,
     sent_at: Option<Mono>,
     /// No request of this opening is sent before this time.
@@ -141,6 +145,7 @@ impl<C: LesseeCell> LeasedAccount<C> {
             sampled: (now, used),
             used_at: now,
             unused_ms: 0,
+            awaits_refill: false,
             refusal: None,
             sent_at: None,
             quiet_until: Mono(0),
@@ -681,11 +686,23 @@ impl<C: LesseeCell> LeasedAccount<C> {
         }
         let spent = used.saturating_sub(before);
         self.sampled = (now, used);
+        // A quiet customer's refill can wait, as long as the cell covers another such use.
+        let can_wait = match spent {
+            0 => self.awaits_refill,
+            _ => !self.has_demand() && self.cell.free() >= spent,
+        };
+        let is_refill_due = std::mem::take(&mut self.awaits_refill);
         if spent > 0 {
             let faded_ms = self.unused_ms.saturating_mul(3) / 4;
             self.unused_ms = faded_ms.max(now.since_ms(self.used_at));
             self.used_at = now;
         }
+        // A first check just before an observation must not look like hundreds a second.
+        let elapsed = if can_wait {
+            elapsed.max(SAMPLE_MS)
+        } else {
+            elapsed
+        };
         let sample = spent.saturating_mul(1000).checked_div(elapsed).unwrap_or(0);
         let weight = if sample > self.demand {
             RISE_DIVISOR
@@ -697,10 +714,10 @@ impl<C: LesseeCell> LeasedAccount<C> {
         if self.unbound() {
             return 0;
         }
-        if now.since_ms(self.used_at) >= self.idle_ms() && !self.closing {
+        if ahead && now.since_ms(self.used_at) >= self.idle_ms() && !self.closing {
             return self.surrender_unused();
         }
-        if self.demand == 0 {
+        if self.demand == 0 && !is_refill_due {
             return 0;
         }
         let free = self.cell.free();
@@ -712,8 +729,13 @@ impl<C: LesseeCell> LeasedAccount<C> {
         // A cell that its bound keeps small is refilled when it is half empty, not after each check.
         let most = self.held_max();
         let low = self.demand.saturating_mul(seconds).min(most.div_ceil(2));
-        if self.refusal.is_none() && free < low && !self.closing && !self.is_quiet(now) {
-            let full = self.demand.saturating_mul(REFILL_TO_SECONDS).min(most);
+        let is_low = is_refill_due || (free < low && !self.is_quiet(now));
+        if self.refusal.is_some() || !is_low || self.closing {
+            return 0;
+        }
+        self.awaits_refill = can_wait && !ahead;
+        if !self.awaits_refill {
+            let full = self.target().max(NEARLY_EMPTY_UNITS).min(most);
             let more = full.saturating_sub(free);
             self.want_total = self.want_total.max(self.granted_seen.saturating_add(more));
         }
@@ -722,7 +744,7 @@ impl<C: LesseeCell> LeasedAccount<C> {
 
     /// True if the cell was used so recently that its demand must still be measured.
     pub(super) fn has_demand(&self) -> bool {
-        self.demand > 0
+        self.demand > 0 || self.awaits_refill
     }
 
     /// When [`Self::observe`] next has something to do if no check uses the cell.

@@ -106,6 +106,8 @@ pub(super) struct Allocation {
     empty_until: Mono,
     /// See [`CHEAP_MS`].
     cheap_until: Mono,
+    /// When the shares were last recalled.
+    recalled_at: Mono,
     tick: Tick,
     divided_at: Option<Mono>,
     /// True if something changed since `divided_at`.
@@ -136,6 +138,7 @@ impl Allocation {
             mode: Mode::Shared,
             empty_until: since.unwrap_or(now).plus_ms(UNRECALLED_MS),
             cheap_until: Mono(0),
+            recalled_at: Mono(0),
             tick: Tick::default(),
             divided_at: None,
             is_news: false,
@@ -253,6 +256,7 @@ impl Allocation {
     pub(super) fn hear(&mut self, now: Mono, boot: Boot, line: &DemandLine) {
         let cost = self.possible(line.cost);
         let row = self.rows.entry(boot).or_default();
+        row.verify(line);
         let surrendered = match line.is_farewell() {
             true => row.leave(line),
             false => row.surrendered(line),
@@ -264,6 +268,50 @@ impl Allocation {
         self.is_news = true;
         self.resize_own_bucket(now);
         self.own.put(now, surrendered);
+    }
+
+    /// Gives a share of a rate to an edge that has none, for a first check of this cost. Returns `None`
+    /// if the rate has no part to spare, in which case the check asks.
+    ///
+    /// The share is an equal part for every edge in contact, so that the others can get theirs
+    /// without a move.
+    pub(super) fn give_first(
+        &mut self,
+        now: Mono,
+        contacts: &EdgeContacts,
+        (boot, cost): (Boot, Units),
+        rev: Rev,
+    ) -> Option<SentShare> {
+        let (whole, contact) = (self.bound.whole(), contacts.live(now, boot)?);
+        let is_content = |(other, row): (&Boot, &EdgeShare)| {
+            !row.is_moving()
+                && row.has_ample(now, row.counted())
+                && (*other != boot || !row.holds())
+        };
+        if self.mode != Mode::Shared || whole.cap / 2 < cost || !self.rows.iter().all(is_content) {
+            return None;
+        }
+        let free = self.mode.divided(whole.less(self.given()));
+        let share = targets::first(self.mode.divided(whole), free, contacts.count(), cost);
+        let brings = share.cap.min(self.own.units(now));
+        if brings < cost {
+            return None;
+        }
+        self.own.take(now, brings);
+        if Mode::are_too_many(whole, cost) {
+            self.cheap_until = now.plus_ms(CHEAP_MS);
+        }
+        let first = SentShare {
+            rev,
+            share,
+            brings,
+            used_up: false,
+        };
+        let row = self.rows.entry(boot).or_default();
+        row.note_ask(now, cost);
+        row.presume(now, contact, first);
+        self.resize_own_bucket(now);
+        Some(first)
     }
 
     /// Queues a check that asks for units. Returns a refusal at once if too many are waiting.
@@ -389,6 +437,7 @@ impl Allocation {
             }
         }
         let is_early = visit.is_beginning && matches!(self.bound, Bound::Rate { .. });
+        let mut is_undecided = is_early;
         let next;
         if visit.gives {
             self.recall(now, visit.contacts);
@@ -405,6 +454,8 @@ impl Allocation {
             }
             let comes_back = self.mode.is_undivided() && self.rows.values().any(EdgeShare::holds);
             let more_comes = comes_back || visit.is_beginning;
+            // An edge that takes longer than this is lost, and its units with it.
+            is_undecided |= comes_back && now.since_ms(self.recalled_at) < RETRY_MS;
             (seen.answers, next) = self.asks.serve(
                 (now, more_comes),
                 self.bound.whole(),
@@ -417,10 +468,10 @@ impl Allocation {
                 self.asks.refunds = Refunds::default();
             }
         } else {
-            (seen.answers, next) = self.asks.refuse((now, visit.is_beginning), DIVIDE_MS);
+            (seen.answers, next) = self.asks.put_off(now);
         }
-        if is_early {
-            // The units may yet be handed over, so a check that timed out here is not refused.
+        if is_undecided {
+            // The units may yet be handed over or come back, so a check that timed out here is not refused.
             for (_, answer) in &mut seen.answers {
                 answer.retry_ms = answer.retry_ms.map(|_| AskAnswer::ASK_AGAIN);
             }
@@ -448,7 +499,7 @@ impl Allocation {
             && let Some(cost) = self.rows.values().map(|row| row.cost).min()
             && let Some(recalled) = Mode::recalled(now, whole, cost)
         {
-            (self.mode, self.divided_at) = (recalled, None);
+            (self.mode, self.divided_at, self.recalled_at) = (recalled, None, now);
             self.tick.hurry(now);
         }
     }
@@ -641,7 +692,7 @@ impl Allocation {
 
     /// The time of the next visit. Returns `None` if no edge has a row and the bucket is full,
     /// which is the same state as if the account had never been used.
-    fn next_visit(&mut self, now: Mono, asks: Option<Mono>) -> Option<Mono> {
+    pub(super) fn next_visit(&mut self, now: Mono, asks: Option<Mono>) -> Option<Mono> {
         let divided = self.divided_at.map(|at| at.plus_ms(DIVIDE_MS));
         let soon = divided
             .filter(|at| *at > now)

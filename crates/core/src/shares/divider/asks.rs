@@ -77,17 +77,11 @@ impl CentralQueue {
         None
     }
 
-    /// Refuses all asks because the issuer may not grant. If that `is_soon` to change, refuses only
-    /// those that have timed out. Also returns the next timeout.
-    pub(super) fn refuse(
-        &mut self,
-        (now, is_soon): (Mono, bool),
-        retry_ms: u64,
-    ) -> (Vec<(Boot, AskAnswer)>, Option<Mono>) {
-        let refused = self
-            .waiting
-            .extract_if(.., |waiting| !is_soon || now >= waiting.until);
-        let answers = refused.map(|waiting| (waiting.boot, waiting.refused(retry_ms)));
+    /// Lets the asks wait while the issuer may not grant, which says nothing about their rate. Those
+    /// that have timed out are told to ask again. Also returns the next timeout.
+    pub(super) fn put_off(&mut self, now: Mono) -> (Vec<(Boot, AskAnswer)>, Option<Mono>) {
+        let late = self.waiting.extract_if(.., |waiting| now >= waiting.until);
+        let answers = late.map(|waiting| (waiting.boot, waiting.refused(AskAnswer::ASK_AGAIN)));
         let answers = answers.collect();
         (
             answers,

@@ -29,6 +29,8 @@ pub(super) struct EdgeContacts {
     /// end.
     ended: BTreeMap<(Boot, ContactNo), Mono>,
     last: ContactNo,
+    /// The earliest end of a live contact, as of the last [`Self::take_over`].
+    first_end: Option<Mono>,
 }
 
 impl EdgeContacts {
@@ -64,6 +66,14 @@ impl EdgeContacts {
         self.latest.len()
     }
 
+    /// When [`Self::take_over`] may next find something.
+    pub(super) fn due_at(&self) -> Mono {
+        match self.ended.is_empty() {
+            true => self.first_end.unwrap_or(Mono(u64::MAX)),
+            false => Mono(0),
+        }
+    }
+
     /// Returns the contacts that have provably ended since the last call. `confirmed` is when the
     /// request for this node's latest confirmation was sent.
     pub(super) fn take_over(
@@ -82,6 +92,7 @@ impl EdgeContacts {
             });
             lives
         });
+        self.first_end = self.latest.values().map(|it| it.ends_at).min();
         let mut over = Vec::new();
         ended.retain(|contact, ended_by| {
             planted!(freed_without_a_new_confirmation, {

@@ -5,7 +5,7 @@
 //! grant depends on anything in this module.
 
 use super::{Divider, View};
-use crate::base::ids::{Boot, Units};
+use crate::base::ids::{Boot, Rev, Units};
 use crate::base::time::Mono;
 use crate::ledger::EdgeBoot;
 use crate::model::account::AccountId;
@@ -39,6 +39,18 @@ impl InUse {
         sum
     }
 
+    /// A question that states nothing new about what an edge holds.
+    pub(super) fn unchanged(&self, now: Mono, boot: Boot, account: &AccountId) -> EstimateAsk {
+        let entry = self.entries.get(&(account.clone(), boot));
+        EstimateAsk {
+            account: account.clone(),
+            units: entry
+                .filter(|(_, until)| now < *until)
+                .map_or(0, |(units, _)| *units),
+            share: Rev(u64::MAX),
+        }
+    }
+
     /// Removes the expired entries from time to time.
     pub(super) fn sweep(&mut self, now: Mono) {
         if now.since_ms(self.swept_at) >= CONTACT_TTL_MS {
@@ -46,6 +58,20 @@ impl InUse {
             self.entries.retain(|_, (_, until)| now < *until);
         }
     }
+}
+
+/// An answer without estimates, or `None` if the edge's boot is fenced or not known yet.
+pub(super) fn empty_answer(view: &View<'_>, boot: Boot, number: u64) -> Option<Estimates> {
+    let EdgeBoot::Live(session) = view.ledger.edge_boot(boot) else {
+        return None;
+    };
+    Some(Estimates {
+        boot,
+        number,
+        revision: view.ledger.catalog().revision(),
+        last_report: view.ledger.session(session)?.last_seq,
+        estimates: Vec::new(),
+    })
 }
 
 impl Divider {
@@ -59,23 +85,16 @@ impl Divider {
         view: &View<'_>,
         asks: &EstimateAsks,
     ) -> Option<Estimates> {
-        let EdgeBoot::Live(session) = view.ledger.edge_boot(asks.boot) else {
-            return None;
-        };
+        let mut answer = empty_answer(view, asks.boot, asks.number)?;
         let estimates = asks.asks.iter().filter_map(|ask| {
             let estimate = self.estimate(now, view, asks.boot, ask)?;
             Some((ask.account.clone(), estimate))
         });
-        Some(Estimates {
-            boot: asks.boot,
-            number: asks.number,
-            revision: view.ledger.catalog().revision(),
-            last_report: view.ledger.session(session)?.last_seq,
-            estimates: estimates.collect(),
-        })
+        answer.estimates = estimates.collect();
+        Some(answer)
     }
 
-    fn estimate(
+    pub(super) fn estimate(
         &mut self,
         now: Mono,
         view: &View<'_>,

@@ -49,6 +49,12 @@ impl EdgeLiveness {
         is_present
     }
 
+    /// When [`Self::call`] next has something to do.
+    pub(super) fn due_at(&self) -> Mono {
+        let called_at = self.called_at.filter(|_| self.back.is_empty());
+        called_at.map_or(Mono(0), |at| at.plus_ms(CALL_MS))
+    }
+
     /// Does the periodic work. `misses` is true if silence is meaningful here, which requires that
     /// this node owns slots and that its view is confirmed.
     pub(super) fn call(

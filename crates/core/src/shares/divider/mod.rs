@@ -29,6 +29,7 @@ mod cardinality;
 mod contacts;
 mod epoch;
 mod estimates;
+mod first_shares;
 mod follow;
 mod future_epoch;
 mod handover;
@@ -256,7 +257,7 @@ impl Divider {
         self.open_epochs(now, view);
     }
 
-    /// Does the work that is due. Call this at [`Divider::next_due`], and also every 50 to 100 ms.
+    /// Does the work that is due. Call this at [`Divider::next_due`] and [`Divider::next_upkeep`].
     pub fn handle_timeout(&mut self, now: Mono, view: &View<'_>) {
         self.handle_applied(now, view);
         self.future_epoch.forget(now);
@@ -272,7 +273,16 @@ impl Divider {
         }
     }
 
-    /// The next time at which work is due that cannot wait for the regular call.
+    /// When the contacts and epochs next need a timeout, which may come 50 to 100 ms after the last one.
+    #[must_use]
+    pub fn next_upkeep(&self) -> Mono {
+        match self.opened_at {
+            Some(_) => self.contacts.due_at().min(self.liveness.due_at()),
+            None => Mono(0),
+        }
+    }
+
+    /// When the next account is due for a visit.
     #[must_use]
     pub fn next_due(&self) -> Option<Mono> {
         self.timers.next()
@@ -305,7 +315,7 @@ impl Divider {
         };
         let mut touched = BTreeSet::new();
         for line in part.lines.iter().filter(|line| takes(&line.account)) {
-            if line.is_farewell() {
+            if line.is_farewell() || line.is_return() {
                 self.acknowledge_farewell(now, boot, (part.slot, part.epoch), line);
             }
             if line.void && line.demand == 0 && !self.has(&line.account) {
@@ -365,7 +375,7 @@ impl Divider {
         }
     }
 
-    /// Tells an edge that shuts down that its share is back, so that it may close its session.
+    /// Tells an edge that its share is back, so that it stops repeating its farewell or its return.
     fn acknowledge_farewell(
         &mut self,
         now: Mono,
@@ -479,13 +489,7 @@ impl Divider {
         }
         for (boot, contact, told) in seen.told {
             self.counts.shares = self.counts.shares.saturating_add(1);
-            let line = ShareLine {
-                account: account.clone(),
-                rev: told.rev,
-                share: told.share,
-                brings: told.brings,
-                used_up: told.used_up,
-            };
+            let line = told.line(account);
             self.outbox.lines(boot, place, contact).shares.push(line);
         }
         for (boot, answer) in seen.answers {

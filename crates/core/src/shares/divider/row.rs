@@ -7,11 +7,12 @@
 
 use crate::base::ids::{ContactNo, Rev, Units};
 use crate::base::time::Mono;
+use crate::model::account::AccountId;
 use crate::model::rate::{Bucket, Rate};
-use crate::model::share::Share;
+use crate::model::share::{SHARE_IDLE_MS, Share};
 use crate::planted::planted;
 use crate::protocol::estimates::EstimateAsk;
-use crate::protocol::message::DemandLine;
+use crate::protocol::message::{DemandLine, ShareLine};
 
 /// An unacknowledged share is sent again after this long.
 const REPEAT_MS: u64 = 500;
@@ -25,10 +26,9 @@ const TURN_MS: u64 = 1000;
 /// An edge that has not mentioned an account for this long is assumed to have no demand for it.
 const QUIET_MS: u64 = 60_000;
 
-/// Such an edge keeps its share for this long if no other edge needs it. An edge gives a share back by
-/// itself when it forgets the caller, which it does after about the same time.
-const KEPT_MS: u64 = 600_000;
-
+/// Such an edge keeps its share for this long if no other edge needs it. An edge returns an unused
+/// share sooner by itself, unless it is of an earlier release or the message is lost.
+const KEPT_MS: u64 = 2 * SHARE_IDLE_MS;
 /// A share is ample if it has this many times the edge's demand, and room for as many of its batches.
 const AMPLE_TIMES: u64 = 4;
 
@@ -41,6 +41,18 @@ pub(super) struct SentShare {
     pub(super) used_up: bool,
 }
 
+impl SentShare {
+    pub(super) fn line(self, account: &AccountId) -> ShareLine {
+        ShareLine {
+            account: account.clone(),
+            rev: self.rev,
+            share: self.share,
+            brings: self.brings,
+            used_up: self.used_up,
+        }
+    }
+}
+
 /// What one edge holds and wants of one account.
 #[derive(Clone, Debug, Default)]
 pub(super) struct EdgeShare {
@@ -48,6 +60,8 @@ pub(super) struct EdgeShare {
     pub(super) contact: ContactNo,
     /// The last share that was acknowledged or adopted.
     held: SentShare,
+    /// True if `held` went with the answer to a lookup, and the edge has not mentioned it since.
+    is_presumed: bool,
     /// The permits in use beyond `held`, as last reported, and when the edge was last asked.
     beyond: Units,
     beyond_at: Mono,
@@ -77,11 +91,16 @@ pub(super) struct EdgeShare {
 
 impl EdgeShare {
     /// The units that `line` returns to the central bucket. Call this before [`Self::hear`]. Only
-    /// the first acknowledgement of a share returns units, and at most as many as the capacity it
+    /// a return or the first acknowledgement of a share has units, and at most as many as the capacity it
     /// frees. That capacity counted as the edge's until now, so the units cannot be anywhere else.
     pub(super) fn surrendered(&self, line: &DemandLine) -> Units {
         let acknowledged = self.told.filter(|(told, _)| told.rev == line.rev);
-        let room = acknowledged.map_or(0, |(told, _)| self.held.share.less(told.share).cap);
+        let room = if line.is_return() && line.rev == self.held.rev {
+            let next = self.told.map_or(Share::NONE, |(told, _)| told.share);
+            self.held.share.less(next).cap
+        } else {
+            acknowledged.map_or(0, |(told, _)| self.held.share.less(told.share).cap)
+        };
         planted!(cap_comes_back_full, {
             return room;
         });
@@ -187,6 +206,22 @@ impl EdgeShare {
     pub(super) fn turn(&self, now: Mono) -> u64 {
         let has_turn = self.holds() && now.since_ms(self.served_at) < TURN_MS;
         if has_turn { 0 } else { self.served }
+    }
+
+    /// Records a first share as held without waiting for an acknowledgement. That is safe because it
+    /// replaces no share, so nothing is freed.
+    pub(super) fn presume(&mut self, now: Mono, contact: ContactNo, first: SentShare) {
+        (self.contact, self.held, self.is_presumed) = (contact, first, true);
+        self.set_level(now, first.brings);
+    }
+
+    /// Makes a presumed share due to be sent again, if `line` shows that it has not arrived. Call this
+    /// before anything else is done with the line.
+    pub(super) fn verify(&mut self, line: &DemandLine) {
+        let is_missing = std::mem::take(&mut self.is_presumed) && line.rev < self.held.rev;
+        if is_missing && self.told.is_none() && self.holds() {
+            self.told = Some((std::mem::take(&mut self.held), Mono(0)));
+        }
     }
 
     /// Takes over a share of a former epoch.

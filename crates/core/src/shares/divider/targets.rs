@@ -77,6 +77,14 @@ pub(super) fn of_rate(divided: Share, askers: &[DemandingEdge]) -> Vec<Share> {
     askers.iter().zip(&refills).map(part).collect()
 }
 
+/// The share of an edge whose demand is unknown: an equal part for each of `edges`, with room for one
+/// check, as far as that is `free`.
+pub(super) fn first(divided: Share, free: Share, edges: usize, cost: Units) -> Share {
+    let part = |of| scaled(of, 1, edges as u64);
+    let refill = part(divided.refill.units_per_hour()).min(free.refill.units_per_hour());
+    share(refill, part(divided.cap).max(cost).min(free.cap))
+}
+
 /// Splits a saturated rate. Units that overflow at one edge are lost to the edges that are
 /// refusing, and small caps overflow often (`docs/internals/rates.md`). The units left by rounding
 /// therefore go to the smallest caps, and beyond the minimum an edge gets only the [`usable`] part

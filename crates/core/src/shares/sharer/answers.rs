@@ -40,6 +40,22 @@ impl<C: SharerCell> Sharer<C> {
         }
     }
 
+    /// Handles the shares that came with the answer to a lookup. Their issuer expects no
+    /// acknowledgement.
+    pub fn handle_first_shares(&mut self, now: Mono, from: (NodeId, Boot), shares: &Shares) {
+        if let Some(farewells) = &mut self.farewells {
+            return farewells.decline(now, shares);
+        }
+        let unsent = std::mem::take(&mut self.unsent);
+        self.handle_shares(now, from, shares);
+        for account in std::mem::replace(&mut self.unsent, unsent) {
+            let state = self.slots.get_mut(&account.slot());
+            if let Some(row) = state.and_then(|state| state.rows.get_mut(&account)) {
+                row.note_known(now);
+            }
+        }
+    }
+
     /// Handles the lines from the owner of a slot.
     fn handle_lines(&mut self, now: Mono, node: NodeId, slot: Slot, lines: &ShareLines) {
         let contact = self.contacts.get(&node);
@@ -59,6 +75,10 @@ impl<C: SharerCell> Sharer<C> {
                     unknown.push(&line.account);
                     continue;
                 };
+                if row.is_returning && line.rev == row.rev() && line.share.is_none() {
+                    row.is_returning = false;
+                    continue;
+                }
                 let overrun = row.end_if_over(now);
                 self.counts.overrun = self.counts.overrun.saturating_add(overrun);
                 if row.take(now, line, &deadline) {
@@ -88,7 +108,7 @@ impl<C: SharerCell> Sharer<C> {
             if let Some((account, end)) = self.asks.answer(now, answer, rev) {
                 let state = self.slots.get_mut(&slot);
                 if let Some(row) = state.and_then(|state| state.rows.get_mut(&account)) {
-                    row.ask_queue.note_answer(now, answer.lacked);
+                    row.ask_queue.note_answer(now, answer);
                 }
                 self.end_ask(now, answer.number, &account, end);
             }
@@ -150,7 +170,7 @@ impl<C: SharerCell> Sharer<C> {
 
     /// Ends the checks that waited too long. A check that never left the queue is refused if its
     /// issuer is reachable. A contact outlives a crashed node, so for a rate only answers to
-    /// earlier checks prove that.
+    /// earlier checks prove that, and they must show that the rate was short of units.
     pub(super) fn expire_asks(&mut self, now: Mono) {
         while let Some((ask, account)) = self.asks.expire(now) {
             let state = self.slots.get_mut(&account.slot());
@@ -159,9 +179,9 @@ impl<C: SharerCell> Sharer<C> {
             let is_there = contact.is_some_and(|contact| contact.lives_until(now).is_some());
             let row = state.and_then(|state| state.rows.get_mut(&account));
             let is_of_permits = row.as_ref().is_some_and(|row| row.cell.in_use().is_some());
-            let answers = row
-                .as_ref()
-                .is_some_and(|row| row.ask_queue.were_answered(now));
+            let answers = row.as_ref().is_some_and(|row| {
+                row.ask_queue.were_answered(now) && row.ask_queue.was_crowded_out(now, ask)
+            });
             let was_asked = row.as_ref().is_some_and(|row| row.ask_queue.was_asked(ask));
             // If the edge has a share, or earlier checks were short of units, the cause is a
             // shortage and not a slow connection.
@@ -175,6 +195,10 @@ impl<C: SharerCell> Sharer<C> {
             } else {
                 AskEnd::Unanswered
             };
+            if was_asked {
+                // A slow issuer may still serve the ask, and the customer would lose those units.
+                self.handle_unused(&account, ask);
+            }
             self.end_ask(now, ask, &account, end);
         }
     }

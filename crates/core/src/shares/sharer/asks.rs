@@ -53,11 +53,11 @@ impl Refused {
 pub enum AskEnd {
     /// The check may pass. This result is valid once, immediately.
     Passes,
-    /// A new share arrived, or the issuer changed or is new, so try the cell again.
+    /// A new share arrived, or the issuer changed, so try the cell again.
     LookAgain,
     /// The limit has too few units.
     Refused(Refused),
-    /// The issuer did not answer in time.
+    /// The issuer did not answer in time, or could not tell.
     Unanswered,
 }
 
@@ -121,10 +121,11 @@ impl WaitingChecks {
         }
         let end = match answer.retry_ms {
             None => AskEnd::Passes,
-            Some(AskAnswer::ASK_AGAIN) => AskEnd::LookAgain,
+
             // The issuer's bucket may be empty because its units went into the share that just
             // arrived.
             Some(_) if rev(&waiting.account) > waiting.rev => AskEnd::LookAgain,
+            Some(AskAnswer::ASK_AGAIN) => AskEnd::Unanswered,
             Some(retry_ms) => AskEnd::Refused(Refused {
                 cost: waiting.cost,
                 until: now.plus_ms(retry_ms.min(REFUSAL_MS)),
@@ -180,7 +181,7 @@ pub(super) struct AskQueue {
     behind: Vec<(AskNo, Units, bool)>,
     /// The last refusal.
     refused: Refused,
-    /// When the issuer last answered an ask.
+    /// When the issuer last answered an ask, unless it could not tell.
     answered_at: Option<Mono>,
     /// When the issuer last had too few units for an ask.
     lacked_at: Option<Mono>,
@@ -243,9 +244,9 @@ impl AskQueue {
     }
 
     /// Records an answer from the issuer.
-    pub(super) fn note_answer(&mut self, now: Mono, lacked: bool) {
-        self.answered_at = Some(now);
-        if lacked {
+    pub(super) fn note_answer(&mut self, now: Mono, answer: &AskAnswer) {
+        self.answered_at = (answer.retry_ms != Some(AskAnswer::ASK_AGAIN)).then_some(now);
+        if answer.lacked {
             self.lacked_at = Some(now);
         }
     }
@@ -311,7 +312,12 @@ mod tests {
     fn only_checks_behind_others_are_crowded_out_however_many_have_given_up_before() {
         let (mut ask_queue, now) = (AskQueue::new(), Mono(5000));
         let refused = AskEnd::Refused(Refused::all(now));
-        ask_queue.note_answer(now, true);
+        let answer = AskAnswer {
+            number: AskNo(0),
+            retry_ms: Some(1),
+            lacked: true,
+        };
+        ask_queue.note_answer(now, &answer);
         ask_queue.note_end(AskNo(0), refused);
         for number in 1..=3 {
             ask_queue.push(AskNo(number), 1);

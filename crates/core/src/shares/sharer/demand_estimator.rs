@@ -168,6 +168,16 @@ impl DemandEstimator {
         came > 0
     }
 
+    /// The units that were wanted since the last reading.
+    pub(super) fn unread(&self, wanted: Units) -> Units {
+        wanted.saturating_sub(self.wanted)
+    }
+
+    /// Leaves the units that were wanted so far out of the next reading.
+    pub(super) fn ignore(&mut self, wanted: Units) {
+        self.wanted = wanted;
+    }
+
     /// Starts the next reading at `at`.
     pub(super) fn skip_until(&mut self, at: Mono) {
         self.measured_at = self.measured_at.max(at);

@@ -5,7 +5,7 @@ use super::{Sharer, SharerCell};
 use crate::base::ids::{AskNo, Rev};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
-use crate::model::share::DIVIDE_MS;
+use crate::model::share::{ASK_TTL_MS, DIVIDE_MS};
 use crate::planted::planted;
 use crate::protocol::message::{Ask, DemandLine};
 
@@ -124,12 +124,17 @@ impl<C: SharerCell> Sharer<C> {
             return;
         };
         while let Some((number, cost)) = row.ask_queue.next() {
+            let waited_ms = self.asks.waited_ms(now, number);
+            if waited_ms >= ASK_TTL_MS {
+                // The check is about to end, and could not use an answer.
+                continue;
+            }
             self.counts.asks = self.counts.asks.saturating_add(1);
             let ask = Ask {
                 number,
                 account: account.clone(),
                 cost,
-                waited_ms: self.asks.waited_ms(now, number),
+                waited_ms,
             };
             self.outbox.ask(to, (slot, epoch), ask);
         }

@@ -5,16 +5,21 @@
 //! one that is still on its way. A farewell that never arrives costs only its units.
 
 use super::{Sharer, SharerCell};
-use crate::base::ids::Epoch;
+use crate::base::ids::{Epoch, Rev};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
-use crate::protocol::message::{DemandLine, ShareLine};
+use crate::protocol::message::{DemandLine, ShareLine, Shares, SharesOutcome};
 use std::collections::BTreeMap;
 
 /// An unacknowledged farewell is sent again after this long.
 const REPEAT_MS: u64 = 200;
 /// A shutdown waits this long for acknowledgements. The issuer may be down, or too old to send any.
 const PATIENCE_MS: u64 = 1500;
+
+/// The further time that issuers get for this many farewells: a second for 10,000, and at most three.
+fn queue_ms(lines: usize) -> u64 {
+    (lines as u64 / 10).min(3000)
+}
 
 /// The farewells that have not been acknowledged.
 pub(super) struct Farewells {
@@ -24,6 +29,23 @@ pub(super) struct Farewells {
 }
 
 impl Farewells {
+    /// Adds farewells for first shares that arrive too late. They name no share, so the issuer takes
+    /// these back with the units that they brought.
+    pub(super) fn decline(&mut self, now: Mono, shares: &Shares) {
+        for part in &shares.slots {
+            let SharesOutcome::Lines(lines) = &part.outcome else {
+                continue;
+            };
+            for ShareLine { account, .. } in &lines.shares {
+                let line = DemandLine::farewell(account.clone(), Rev(0), 0);
+                self.lines
+                    .entry(account.clone())
+                    .or_insert((lines.epoch, line));
+                self.due_at = now;
+            }
+        }
+    }
+
     /// Takes the shares that an issuer sent. An empty one acknowledges the farewell of its revision.
     pub(super) fn acknowledge(&mut self, shares: &[ShareLine]) {
         for share in shares.iter().filter(|line| line.share.is_none()) {
@@ -54,10 +76,11 @@ impl<C: SharerCell> Sharer<C> {
                 false
             });
         }
+        let until = now.plus_ms(PATIENCE_MS).plus_ms(queue_ms(lines.len()));
         self.farewells = Some(Farewells {
             lines,
             due_at: now,
-            until: now.plus_ms(PATIENCE_MS),
+            until,
         });
     }
 
@@ -73,7 +96,9 @@ impl<C: SharerCell> Sharer<C> {
         let Some(farewells) = self.farewells.as_mut().filter(|it| it.due_at <= now) else {
             return;
         };
-        farewells.due_at = now.plus_ms(REPEAT_MS);
+        farewells.due_at = now
+            .plus_ms(REPEAT_MS)
+            .plus_ms(queue_ms(farewells.lines.len()));
         let is_over = now >= farewells.until;
         farewells.lines.retain(|account, (epoch, line)| {
             // A later issuer knows nothing of this share.

@@ -138,6 +138,8 @@ pub struct Sharer<C: SharerCell> {
     tick: u64,
     /// See [`Sharer::is_still`].
     is_still: bool,
+    /// See [`Sharer::next_return`].
+    next_return: Mono,
     /// The earliest time at which a rejoin may be due.
     rejoin_at: Option<Mono>,
     asks: WaitingChecks,
@@ -161,6 +163,7 @@ impl<C: SharerCell> Sharer<C> {
             unsent: BTreeSet::new(),
             tick: 0,
             is_still: true,
+            next_return: Mono(u64::MAX),
             rejoin_at: None,
             asks: WaitingChecks::default(),
             farewells: None,
@@ -222,7 +225,7 @@ impl<C: SharerCell> Sharer<C> {
             let gone = state
                 .rows
                 .iter()
-                .filter(|(account, row)| unused(account, &row.cell));
+                .filter(|(account, row)| unused(account, &row.cell) && !row.is_returning);
             let gone: Vec<AccountId> = gone.map(|(account, _)| account.clone()).collect();
             for account in gone {
                 let Some(mut row) = state.rows.remove(&account) else {

@@ -14,7 +14,7 @@ impl<C: SharerCell> Sharer<C> {
     /// Measures the demand of every cell and drops expired shares. It visits each open account once.
     pub fn observe(&mut self, now: Mono) {
         let is_tick = self.take_tick(now);
-        self.is_still = true;
+        (self.is_still, self.next_return) = (true, Mono(u64::MAX));
         for state in self.slots.values_mut() {
             for (account, row) in &mut state.rows {
                 let overrun = row.end_if_over(now);
@@ -23,6 +23,10 @@ impl<C: SharerCell> Sharer<C> {
                     self.unsent.insert(account.clone());
                 }
                 self.is_still = self.is_still && row.is_still();
+                self.next_return = row
+                    .returns_at()
+                    .into_iter()
+                    .fold(self.next_return, Mono::min);
             }
         }
     }
@@ -37,6 +41,7 @@ impl<C: SharerCell> Sharer<C> {
         active: &mut BTreeSet<AccountId>,
         mut visit: impl FnMut(&AccountId, &C),
     ) {
+        self.take_tick(since);
         let is_tick = self.take_tick(now);
         active.retain(|account| {
             let state = self.slots.get_mut(&account.slot());
@@ -67,9 +72,16 @@ impl<C: SharerCell> Sharer<C> {
         self.is_still
     }
 
+    /// When [`Self::observe`] next has an unused share to return.
+    #[must_use]
+    pub fn next_return(&self) -> Mono {
+        self.next_return
+    }
+
     /// Notes that no cell was used from its last observation until `at`, so that this time does not
     /// dilute the next measurement of demand. Call this before [`Self::observe`] if calls were left out.
     pub fn skip_until(&mut self, at: Mono) {
+        self.take_tick(at);
         let rows = self.slots.values_mut().flat_map(|s| s.rows.values_mut());
         rows.for_each(|row| row.skip_until(at));
     }

@@ -12,7 +12,7 @@ use crate::base::ids::{Rev, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::model::rate::Bucket;
-use crate::model::share::{BEAT_MS, CONTACT_TTL_MS, DIVIDE_MS, Share};
+use crate::model::share::{BEAT_MS, CONTACT_TTL_MS, DIVIDE_MS, SHARE_IDLE_MS, Share};
 use crate::planted::planted;
 use crate::protocol::message::{DemandLine, ShareLine};
 
@@ -53,6 +53,10 @@ pub(super) struct SharedAccount<C: SharerCell> {
     /// True if the issuer has answered for the share held from an earlier epoch.
     pub(super) shown: bool,
     estimator: DemandEstimator,
+    /// When a measurement last found that checks had wanted units.
+    used_at: Option<Mono>,
+    /// True from the return of an unused share until the issuer has acknowledged it.
+    pub(super) is_returning: bool,
     /// The demand last reported, and when. The time is `None` before the first report.
     told: u64,
     told_at: Option<Mono>,
@@ -88,6 +92,8 @@ impl<C: SharerCell> SharedAccount<C> {
             deadline: None,
             shown: true,
             estimator,
+            used_at: None,
+            is_returning: false,
             told: 0,
             told_at: None,
             due: 0,
@@ -146,7 +152,7 @@ impl<C: SharerCell> SharedAccount<C> {
         if line.rev <= self.rev {
             return false;
         }
-        self.rev = line.rev;
+        (self.rev, self.is_returning) = (line.rev, false);
         self.share = line.share;
         self.used_up = line.used_up;
         self.allowed = self.allowed.max(line.share.cap);
@@ -165,7 +171,7 @@ impl<C: SharerCell> SharedAccount<C> {
         if self.deadline.is_some() {
             self.share.cap = self.share.cap.max(in_use.min(self.allowed));
         }
-        self.rev = Rev(0);
+        (self.rev, self.is_returning) = (Rev(0), false);
         self.used_up = false;
         self.shown = self.deadline.is_none();
         self.told = 0;
@@ -198,7 +204,8 @@ impl<C: SharerCell> SharedAccount<C> {
         if cost >= most || now.since_ms(at) >= COSTLY_MS {
             self.cost = (cost, now);
         }
-        !self.has_all(now, cost) && self.told_at.is_none_or(|at| now.since_ms(at) >= DIVIDE_MS)
+        let is_due = self.told == 0 || self.told_at.is_none_or(|at| now.since_ms(at) >= DIVIDE_MS);
+        !self.has_all(now, cost) && is_due
     }
 
     /// Records that a check did not wait for the issuer or timed out, because the round trip is too
@@ -231,7 +238,12 @@ impl<C: SharerCell> SharedAccount<C> {
     /// Measures the cell, and returns true if the issuer must be told. Changes that no check is
     /// waiting for are reported only on a tick.
     pub(super) fn observe(&mut self, now: Mono, is_tick: bool) -> bool {
-        let is_used = self.estimator.measure(now, self.cell.wanted(), self.cost.0);
+        let wanted = self.cell.wanted();
+        self.note_usage(now, wanted);
+        if is_tick && self.returns_at().is_some_and(|at| at <= now) {
+            (self.surrendered, self.is_returning) = (self.empty(now), true);
+        }
+        let is_used = self.estimator.measure(now, wanted, self.cost.0);
         let is_held = self.cell.in_use().is_some_and(|in_use| in_use > 0);
         self.note_kept();
         self.note_wanted(now);
@@ -246,14 +258,45 @@ impl<C: SharerCell> SharedAccount<C> {
         if self.cell.in_use().is_some() {
             return lacks || is_unknown || self.has_news_of_permits(is_held);
         }
-        self.due = self.due.max(is_unknown.into());
+        self.due = self.due.max((is_unknown || self.is_returning).into());
         self.has_news_of_rate(now, lacks, is_tick)
+    }
+
+    /// Notes when the cell was used, and keeps the requests of a quiet customer out of the demand. One
+    /// check in a reading would look like four a second, and move the shares of a slow rate.
+    fn note_usage(&mut self, now: Mono, wanted: Units) {
+        let units = self.estimator.unread(wanted);
+        if units == 0 {
+            return;
+        }
+        let follows_pause = (self.used_at.replace(now)).is_none_or(|at| now.since_ms(at) > BEAT_MS);
+        let is_small = units <= self.cost.0.max(self.share.cap / REPORTED_PART);
+        let is_served =
+            self.returns_at().is_some() && !self.used_up && now >= self.needs_share_until;
+        if follows_pause && is_small && is_served && self.is_still() {
+            self.estimator.ignore(wanted);
+            // The issuer takes a share back if it hears nothing of it for twice the idle time.
+            let is_forgotten = |at| now.since_ms(at) >= SHARE_IDLE_MS / 2;
+            self.due = self.told_at.is_some_and(is_forgotten).into();
+        }
+    }
+
+    /// When the share of a rate is returned if no check uses it, or `None` if there is none.
+    pub(super) fn returns_at(&self) -> Option<Mono> {
+        let has_share = self.deadline.is_some() && self.shown && self.cell.in_use().is_none();
+        let since = self.used_at.max(self.told_at).filter(|_| has_share);
+        since.map(|at| at.plus_ms(SHARE_IDLE_MS))
+    }
+
+    /// Notes that the issuer knows of this share without a report.
+    pub(super) fn note_known(&mut self, now: Mono) {
+        self.told_at = Some(now);
     }
 
     /// True if the row has no demand, no permits in use, and nothing to report.
     pub(super) fn is_still(&self) -> bool {
         let is_held = self.cell.in_use().is_some_and(|in_use| in_use > 0);
-        self.demand() == 0 && self.due == 0 && !self.told_pressed && !is_held
+        self.demand() == 0 && self.due == 0 && !self.told_pressed && !is_held && !self.is_returning
     }
 
     /// Starts the next measurement at `at`, because the cell was not used before then.
@@ -347,6 +390,7 @@ impl<C: SharerCell> SharedAccount<C> {
         } else {
             now < self.urgent_until || self.cell.in_use().is_some()
         };
+
         DemandLine {
             account: account.clone(),
             rev: self.rev,
@@ -354,7 +398,11 @@ impl<C: SharerCell> SharedAccount<C> {
             void: self.deadline.is_none(),
             demand: self.told,
             cost: self.cost.0,
-            batch: self.estimator.batch(),
+            batch: if self.is_returning {
+                0
+            } else {
+                self.estimator.batch()
+            },
             urgent,
             pressed: self.told_pressed,
             needs_share: now < self.needs_share_until,

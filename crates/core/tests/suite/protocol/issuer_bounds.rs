@@ -111,6 +111,8 @@ fn what_the_log_brings_an_edge_is_told_together() {
         commands: positions.collect(),
     };
     ledger.apply(ledger.index() + 1, &entry);
+    // One call serves 256 of the accounts.
+    issuer.handle_applied(Mono(1010), &ledger);
     issuer.handle_applied(Mono(1010), &ledger);
     let told: Vec<IssuerOutput> = std::iter::from_fn(|| issuer.poll()).collect();
     let [IssuerOutput::Answer(news)] = &told[..] else {

@@ -136,11 +136,9 @@ fn nothing_is_acquired_ahead_of_a_balance_or_a_short_window() {
 }
 
 #[test]
-fn nothing_is_acquired_ahead_for_a_large_catalog() {
-    assert_eq!(
-        after_first_leases(ledger_of(Window::Month, 17_000), 40),
-        (40, LeaseState::Pending)
-    );
+fn a_large_catalog_gets_reserves_as_far_as_its_slots_have_room() {
+    let (books, _) = after_first_leases(ledger_of(Window::Month, 17_000), 40);
+    assert_eq!(books, 112);
 }
 
 #[test]

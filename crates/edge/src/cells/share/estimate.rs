@@ -27,6 +27,8 @@ pub(super) struct Rest {
     share: Share,
     /// The units of the rate that are not in this edge's share.
     bucket: Bucket,
+    /// What `bucket` would hold if the issuer had granted the asks that it has not answered.
+    unclaimed: Option<Bucket>,
     /// The permits in use at other edges.
     in_use: Units,
     /// When the issuer last sent an estimate.
@@ -39,6 +41,7 @@ impl Default for Rest {
             whole: Share::NONE,
             share: Share::NONE,
             bucket: Bucket::empty(Mono(0), Rate::ZERO, 0),
+            unclaimed: None,
             in_use: 0,
             told_at: None,
         }
@@ -57,6 +60,7 @@ impl Rest {
     }
 
     fn take(&mut self, now: Mono, units: Units) {
+        self.unclaimed = None;
         let units = units.min(self.bucket.units(now));
         self.bucket.take(now, units);
     }
@@ -110,6 +114,16 @@ impl ShareCell {
     /// Notes that the issuer has granted units of a rate to one check.
     pub(crate) fn note_granted(&self, units: Units) {
         self.rest().take(clock::now(), units);
+    }
+
+    /// Counts a check that the issuer has not answered against the rest of a rate. Returns
+    /// `false` if that has too few, so that the issuer would have refused the check.
+    pub(crate) fn claim_rest(&self, units: Units) -> bool {
+        let (mut rest, now) = (self.rest(), clock::now());
+        let mut bucket = rest.bucket;
+        self.debt() == 0
+            && bucket.units(now) >= units
+            && rest.unclaimed.get_or_insert(bucket).take(now, units)
     }
 
     /// Notes that a check gives such units back to the issuer.

@@ -70,6 +70,29 @@ impl Callers {
         }
     }
 
+    /// True if a caller that was idle lacks the share of a rate that every request needs. A lookup then
+    /// gets its lease and its shares in one round trip.
+    fn needs_first_shares(&self, cx: &Context<'_>, asker: &Asker) -> bool {
+        let Some((caller, _)) = self.registry.caller(asker.hash) else {
+            return false;
+        };
+        let (plan, sharer) = (&caller.plan, cx.rates.sharer());
+        let general = plan
+            .tariff
+            .general_limits()
+            .intersection(plan.rates)
+            .indexes();
+        let divided =
+            general.filter(|at| !plan.limits[*at].exceeds_burst(asker.cost.saturating_mul(2)));
+        let mut cells = divided.filter_map(|at| sharer.cell(&caller.accounts[at].id));
+        asker
+            .presented
+            .slot
+            .is_some_and(|slot| !self.cache.is_silent(slot))
+            && !self.resolves.has(asker.hash)
+            && cells.any(|cell| cell.level() == 0)
+    }
+
     /// Answers a check or starts its lookup. Returns the check if it has to wait for its turn.
     fn try_resolve(&mut self, cx: &mut Context<'_>, asker: Asker) -> Option<Asker> {
         let Asker { hash, cost, .. } = asker;
@@ -80,10 +103,13 @@ impl Callers {
         if is_known || self.reactivate(cx, hash, &asker.presented) {
             let has_subjects =
                 |(caller, _): (&Arc<Caller>, Mono)| !caller.plan.subject_keys.is_none();
-            if !is_known && !self.registry.caller(hash).is_some_and(has_subjects) {
-                self.want_all(cx, hash, cost, asker.wake);
-            } else {
+            if is_known || self.registry.caller(hash).is_some_and(has_subjects) {
                 self.replies.push(asker.wake, DriverReply::LookAgain);
+            } else if self.needs_first_shares(cx, &asker) {
+                self.resolves
+                    .ask(cx.now, asker, None, || cx.leases.next_lease_no());
+            } else {
+                self.want_all(cx, hash, cost, asker.wake);
             }
             return None;
         }

@@ -122,6 +122,8 @@ impl Callers {
             &cx.rates.open_cells(cx.leases.lessee(), caller),
             &[],
         );
+        // The shares that come with the answer bring units too.
+        cx.rates.open(cx.now, &parts.shares);
         for account in &parts.accounts {
             if let Some(line) = lines.iter().find(|line| line.account == account.0) {
                 cx.leases.open(cx.now, account, Some(line.lease_no));

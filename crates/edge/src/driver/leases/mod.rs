@@ -127,6 +127,9 @@ impl Leases {
             let cell = self.lessee.cell(account);
             cell.is_some_and(|cell| cell.refused(now, *cost).is_some())
         };
+        if self.waiters.is_empty() {
+            self.wanted_at = now;
+        }
         if short.is_empty() || short.iter().any(refused) {
             self.waiters.reply(wake, DriverReply::LookAgain);
         } else if let Some(wake) = self.waiters.add(wake, short)

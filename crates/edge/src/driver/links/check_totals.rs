@@ -40,7 +40,7 @@ impl ToldChecks {
         nodes: &Nodes,
         mut send: impl FnMut(NodeId, EdgeMessage),
     ) {
-        if now.since_ms(self.looked_at) < TRAFFIC_INTERVAL_MS {
+        if now < self.looked_at.next_multiple(TRAFFIC_INTERVAL_MS) {
             return;
         }
         self.looked_at = now;

@@ -5,6 +5,9 @@
 //! have demand. A *full* pass visits all of them. It also returns idle leases and closes the accounts
 //! that no caller refers to. An edge with few callers makes only full passes, and an edge at which
 //! nothing happens makes none.
+//!
+//! The first pass of each second is a *tick*. Whatever no check is waiting for is sent then, together
+//! with the keepalives.
 
 mod schedule;
 
@@ -16,12 +19,13 @@ use super::reports::Reports;
 use crate::cache::PrincipalCache;
 use crate::cache::touched::{Group, TouchedBits};
 use crate::principal::{Caller, Usage};
-use schedule::FlushSchedule;
+use schedule::{FlushSchedule, OBSERVE_MS};
 use std::collections::BTreeSet;
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::account::AccountId;
 use tollgate_core::model::catalog::Allowance;
+use tollgate_core::model::share::BEAT_MS;
 use tollgate_core::protocol::report_date::QUARTER_MS;
 use tollgate_core::protocol::version::CLUSTER_VERSION_FIRST;
 
@@ -142,8 +146,12 @@ pub(super) struct Passes {
     passed_at: Mono,
     /// True if the last pass was skipped or partial.
     has_left_out: bool,
-    /// The time of the last full pass, and the count of changes to the registry then.
-    full: (Mono, u64),
+    /// True if the last pass that was made was a full one on a tick.
+    is_swept: bool,
+    /// The time of the last such pass.
+    swept_at: Mono,
+    /// The count of changes to the registry at the last full pass.
+    changes: u64,
     /// When the present quarter of an hour ends.
     quarter_end: Option<LedgerTime>,
 }
@@ -161,7 +169,9 @@ impl Passes {
             changed_at: Mono(0),
             passed_at: Mono(0),
             has_left_out: false,
-            full: (Mono(0), 0),
+            is_swept: false,
+            swept_at: Mono(0),
+            changes: 0,
             quarter_end: None,
         }
     }
@@ -196,7 +206,7 @@ impl Passes {
         self.totals
     }
 
-    /// Makes the pass that is due, and returns `true` if it was a full one. `is_waiting` says whether
+    /// Makes the pass that is due, and returns `true` if it was a full one on a tick. `is_waiting` says whether
     /// any part of the driver waits for something.
     pub(super) fn pass(&mut self, sources: &mut Sources<'_>, is_waiting: bool) -> bool {
         let (now, reservations) = (sources.now, &sources.cache.reservations);
@@ -244,15 +254,19 @@ impl Passes {
         let since = std::mem::replace(&mut self.passed_at, now);
         let mut groups = self.marks.take(&cache.touched, &cache.counts);
         let changed = sources.callers.take_changed();
-        if is_still && groups.is_empty() && self.active.is_none() {
+        let is_tick = now >= since.next_multiple(BEAT_MS);
+        if is_still && groups.is_empty() && self.is_swept {
             self.has_left_out = true;
             return false;
         }
         sources.estimates.note_touched(&groups);
-        // The last pass before a pause is full, so that nothing is left undone.
-        if is_still || self.is_full_pass_due(sources, groups.len()) {
+        // The last pass before a pause is a full one on a tick, so that nothing is left undone.
+        let is_full =
+            (is_still && is_tick) || self.is_full_pass_due(sources, groups.len(), is_tick);
+        self.is_swept = is_full && is_tick;
+        if is_full {
             self.pass_fully(sources, since);
-            return true;
+            return is_tick;
         }
         let find = || Active::find(sources.leases, sources.rates);
         let mut active = self.active.take().unwrap_or_else(find);
@@ -283,6 +297,7 @@ impl Passes {
             || self.active.as_ref().is_some_and(has_accounts)
             || cache.reservations.count() > 0
             || (sources.leases.lessee().next_observation()).is_some_and(|at| at <= now)
+            || sources.rates.sharer().next_return() <= now
             || !sources.rates.is_still();
         if has_work {
             self.note_change(now);
@@ -290,11 +305,13 @@ impl Passes {
         now.since_ms(self.changed_at) >= SETTLE_MS
     }
 
-    fn is_full_pass_due(&self, sources: &Sources<'_>, touched: usize) -> bool {
-        let ((full_at, changes), registry) = (self.full, sources.callers.registry());
+    fn is_full_pass_due(&self, sources: &Sources<'_>, touched: usize, is_tick: bool) -> bool {
+        let registry = sources.callers.registry();
         let principals = registry.principals() as u64;
-        let changed = registry.changes().wrapping_sub(changes);
-        sources.now.since_ms(full_at) >= (principals * 1000 / FULL_PER_SECOND).min(FULL_MS_MAX)
+        let changed = registry.changes().wrapping_sub(self.changes);
+        let interval_ms = (principals * 1000 / FULL_PER_SECOND).min(FULL_MS_MAX);
+        interval_ms <= OBSERVE_MS
+            || (is_tick && sources.now.since_ms(self.swept_at) >= interval_ms)
             || changed.max(touched as u64) > principals / FULL_PART
             || sources.reports.reporter().is_none()
     }
@@ -304,7 +321,10 @@ impl Passes {
             sources.now,
             std::mem::take(&mut self.has_left_out).then_some(since),
         );
-        (self.active, self.full) = (None, (now, sources.callers.registry().changes()));
+        (self.active, self.changes) = (None, sources.callers.registry().changes());
+        if self.is_swept {
+            self.swept_at = now;
+        }
         self.collect_all(sources);
         sources.leases.observe(now, since);
         sources.rates.observe(now, since);
@@ -386,7 +406,8 @@ mod tests {
         let now = Mono(10_000);
         let mut driver = with_many_callers(now);
         (0..CALLERS).for_each(|caller| check(&driver, now, caller));
-        assert!(driver.pass_over_cells(now.plus_ms(250)));
+        driver.pass_over_cells(now.plus_ms(250));
+        assert!(driver.passes.active.is_none(), "the pass was partial");
         assert_eq!(collected(&driver), (4000, 4000));
     }
 }

@@ -11,7 +11,7 @@ use tollgate_core::base::time::Mono;
 
 /// How often cells are measured and usage is collected.
 pub(super) const OBSERVE_MS: u64 = 250;
-/// The pause after a pass is normally at least this many times its duration.
+/// The pause after a pass is normally about this many times its duration.
 const REST: u64 = 8;
 
 /// The time of the next pass and of the last checkpoint.
@@ -19,8 +19,7 @@ pub(super) struct FlushSchedule {
     /// Half the `journal_interval` of an edge that keeps a journal.
     half_ms: Option<u64>,
     due_at: Mono,
-    /// The time from the start of the last pass until the next one is due.
-    gap_ms: u64,
+
     /// The start of the last pass that was chosen for a checkpoint.
     checkpointed_at: Mono,
 }
@@ -30,7 +29,7 @@ impl FlushSchedule {
         Self {
             half_ms: journal_interval_ms.map(|interval| interval / 2),
             due_at: Mono(0),
-            gap_ms: OBSERVE_MS,
+
             checkpointed_at: Mono(0),
         }
     }
@@ -48,12 +47,12 @@ impl FlushSchedule {
             Some(half_ms) => rested_ms.min(half_ms.max(pass_ms)),
             None => rested_ms,
         };
-        self.gap_ms = rested_ms.max(OBSERVE_MS);
-        self.due_at = began.plus_ms(self.gap_ms);
-        let age_ms = began.since_ms(self.checkpointed_at);
+        // Passes fall on multiples of their interval, and so on the moments of keepalives.
+        self.due_at =
+            (began.plus_ms(rested_ms.saturating_sub(OBSERVE_MS))).next_multiple(OBSERVE_MS);
         let due = self
             .half_ms
-            .is_some_and(|half_ms| age_ms.saturating_add(self.gap_ms) > half_ms);
+            .is_some_and(|half_ms| self.due_at.since_ms(self.checkpointed_at) > half_ms);
         if due {
             self.checkpointed_at = began;
         }
@@ -103,13 +102,13 @@ mod tests {
         let gap = |interval, pass: u64| {
             let mut schedule = FlushSchedule::new(interval);
             schedule.handle_pass(Mono(1000), Mono(1000 + pass));
-            schedule.gap_ms
+            schedule.due_at().since_ms(Mono(1000))
         };
         assert_eq!(gap(Some(1000), 3), OBSERVE_MS);
-        assert_eq!(gap(Some(1000), 40), 360);
+        assert_eq!(gap(Some(1000), 40), 250);
         assert_eq!(gap(Some(1000), 90), 500);
-        assert_eq!(gap(Some(60_000), 90), 810);
-        assert_eq!(gap(None, 90), 810);
+        assert_eq!(gap(Some(60_000), 90), 750);
+        assert_eq!(gap(None, 90), 750);
     }
 
     #[test]

@@ -129,6 +129,12 @@ impl Rates {
                 self.asked
                     .insert(ask, (wake, account.clone(), cost - covered));
             }
+            // Too many checks are waiting although the rate has units, so its issuer is slow.
+            Want::Refused(Refused { cost: 0, .. })
+                if cell.as_ref().is_some_and(|it| it.claim_rest(cost)) =>
+            {
+                self.replies.push(wake, DriverReply::Busy);
+            }
             Want::Refused(refused) => {
                 if let Some(cell) = cell {
                     // If too many checks wait, the refusal has already expired. Extend it, or they
@@ -221,7 +227,7 @@ impl Rates {
     /// time of the last pass, if passes have left some accounts out.
     ///
     /// Closing a rate would discard the units of its share, and a slow rate takes long to refill them.
-    /// It therefore stays open until its issuer has taken the unused share back.
+    /// It therefore stays open until the unused share has gone back to its issuer.
     pub(super) fn observe(&mut self, now: Mono, since: Option<Mono>) {
         if let Some(since) = since {
             self.sharer.skip_until(since);
@@ -286,6 +292,10 @@ impl Rates {
 
     pub(super) fn handle_shares(&mut self, now: Mono, from: (NodeId, Boot), shares: &Shares) {
         self.sharer.handle_shares(now, from, shares);
+    }
+
+    pub(super) fn handle_first_shares(&mut self, now: Mono, from: (NodeId, Boot), shares: &Shares) {
+        self.sharer.handle_first_shares(now, from, shares);
     }
 
     pub(super) fn handle_standing(&mut self, now: Mono, from: (NodeId, Boot), standing: &Standing) {

@@ -6,6 +6,7 @@ use crate::storage::checkpoint::{self, StateCheckpoint};
 use crate::storage::fault::{At, Doing, StoreError};
 use crate::storage::folder::{self, DirectoryPaths};
 use crate::storage::machine::Machine;
+use crate::storage::pace::Pace;
 use crate::storage::store::{SharedMachine, Store, StoreConfig, StoreShared};
 use crate::storage::{log, record};
 use openraft::EntryPayload;
@@ -97,7 +98,8 @@ impl Store {
         fs::remove_file(&path).at("remove", &path)?;
         let mut gate = shared.gate.blocking_lock();
         // A checkpoint that fails has taken changes from the machine that are now stored nowhere.
-        checkpoint::write(shared, &mut gate).inspect_err(|error| shared.fail(error))?;
+        checkpoint::write(shared, &mut gate, Pace::background(shared))
+            .inspect_err(|error| shared.fail(error))?;
         let members = gate.current.membership.membership();
         let header = header(shared, members, gate.current.digest, confirmed);
         let mut writer = BackupWriter::new((&file, &path), &header, progress)?;

@@ -301,7 +301,9 @@ impl Edge {
             };
             send(&mut self.lease, &EdgeMessage::Resolve(resolve)).await;
             let answer = loop {
-                if let NodeMessage::Resolve(answer) = next(&mut self.lease).await {
+                if let NodeMessage::Resolve(answer) | NodeMessage::ResolveWithShares(answer, _) =
+                    next(&mut self.lease).await
+                {
                     break answer;
                 }
             };

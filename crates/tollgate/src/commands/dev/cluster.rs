@@ -10,6 +10,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use tollgate_core::base::ids::Boot;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_edge::EdgeConfig;
 use tollgate_node::config::{PortalSection, ServerConfig};
 use tollgate_node::server::{Server, ServerError};
@@ -92,7 +93,7 @@ impl DevNode {
             "delivery": { "allow_networks": ["127.0.0.0/8", "::1"] },
         });
         let config = serde_json::from_value(config).map_err(Failure::failed)?;
-        let started = Server::start(ServerConfig { portal, ..config }).await;
+        let started = server::start(ServerConfig { portal, ..config }, CLUSTER_VERSION).await?;
         let failure = |error| match error {
             ServerError::Store(StoreError::InUse { .. }) => Failure::failed(format!(
                 "another `tollgate dev` is using {}. Stop it, or choose another directory with --data",
