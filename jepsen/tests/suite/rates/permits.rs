@@ -66,3 +66,21 @@ fn a_late_edge_gets_a_permit_of_one_that_needs_nearly_all() {
     let tally = run(&mut cluster, 120_000)[1];
     assert!(tally.passed > 0, "{tally:?}");
 }
+
+#[test]
+fn the_last_permit_goes_round_whichever_edge_had_permits_first() {
+    for (seed, first) in seeds(20).flat_map(|seed| [(seed, 0), (seed, 1)]) {
+        let mut cluster = start(seed, Limit::Permits(10, 200), &[0, 0]);
+        for edge in [first, 1 - first] {
+            cluster.set_demand(edge, 20 * HOURLY);
+            cluster.run_for(3000);
+        }
+        cluster.set_limit(Limit::Permits(1, 200));
+        cluster.run_for(5000);
+        let tallies = run(&mut cluster, 10_000);
+        assert!(
+            tallies.iter().all(|it| it.passed > 0),
+            "seed {seed}: {tallies:?}"
+        );
+    }
+}

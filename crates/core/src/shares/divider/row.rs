@@ -202,10 +202,15 @@ impl EdgeShare {
     }
 
     /// The edge's priority for a permit, lowest first. An edge that holds one keeps it for its
-    /// turn.
+    /// turn. After that it comes behind all that wait, and the longest holder comes last.
     pub(super) fn turn(&self, now: Mono) -> u64 {
-        let has_turn = self.holds() && now.since_ms(self.served_at) < TURN_MS;
-        if has_turn { 0 } else { self.served }
+        if !self.holds() {
+            self.served
+        } else if now.since_ms(self.served_at) < TURN_MS {
+            0
+        } else {
+            u64::MAX.saturating_sub(self.served)
+        }
     }
 
     /// Records a first share as held without waiting for an acknowledgement. That is safe because it
