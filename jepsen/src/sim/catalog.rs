@@ -431,14 +431,25 @@ pub(super) type InForce = ((usize, usize), u64);
 
 /// The plans in a command of this file, with the numbers of their customers.
 fn plans(command: &AdminCommand) -> impl Iterator<Item = (usize, &[Limit])> {
-    items(command).iter().filter_map(|item| match item {
+    items(command).iter().filter_map(plan_in)
+}
+
+/// The same plans as whole items.
+pub(super) fn plan_items(command: &AdminCommand) -> impl Iterator<Item = (usize, &Item)> {
+    items(command)
+        .iter()
+        .filter_map(|item| Some((plan_in(item)?.0, item)))
+}
+
+fn plan_in(item: &Item) -> Option<(usize, &[Limit])> {
+    match item {
         Item::Plan { id, limits } => Some((number_in(id)?, limits.as_slice())),
         Item::Tagged(item) => match &item.0 {
             TaggedItem::Plan { id, limits, .. } => Some((number_in(id)?, limits.as_slice())),
             _ => None,
         },
         _ => None,
-    })
+    }
 }
 
 fn items(command: &AdminCommand) -> &[Item] {

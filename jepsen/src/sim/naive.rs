@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollgate_core::base::ids::{Boot, Epoch, NodeId, Nonce, Seq, SessionId, Slot};
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::{AccountId, Name};
-use tollgate_core::protocol::admin::{AdminCommand, Change};
+use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::{
     Assign, AssignReply, CloseSession, Command, Entry, LineOutcome, OpenNode, OpenNodeReply,
     OpenSession, OpenSessionReply, Position, PositionOutcome, PositionReply, Reply, Report,
@@ -109,7 +109,9 @@ pub(super) struct Naive {
     limits: BTreeMap<(usize, usize), u64>,
     /// What switches of plans made of windows.
     pub(super) parts: Parts,
-    /// Every change of `limits` and `parts`.
+    /// The last plan that was stated for each customer.
+    plans: BTreeMap<usize, Item>,
+    /// Every change of `plans` and `parts`.
     history: Vec<Terms>,
     /// The index of the last entry, and that of the catalog's revision.
     index: u64,
@@ -270,8 +272,12 @@ impl Naive {
         }
         for (limit, units) in limits {
             self.parts.note(limit, units);
-            if self.limits.insert(limit, units) != Some(units) {
-                changed.insert(limit.0);
+            self.limits.insert(limit, units);
+        }
+        // A new version of a plan begins new terms even if its quotas are the same.
+        for (customer, plan) in catalog::plan_items(command) {
+            if self.plans.insert(customer, plan.clone()).as_ref() != Some(plan) {
+                changed.insert(customer);
             }
         }
         self.revision = self.index.max(self.revision + 1);
