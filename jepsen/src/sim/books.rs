@@ -33,6 +33,14 @@ impl Credit {
         self.held_by.values().sum()
     }
 
+    /// Ends an account's hold on up to `most` units, and returns how many.
+    fn release(&mut self, account: &AccountId, most: u64) -> u64 {
+        let held = self.held_by.entry(account.clone()).or_default();
+        let units = most.min(*held);
+        *held -= units;
+        units
+    }
+
     fn free(&self, limit: (usize, usize), time: u64) -> u64 {
         let is_usable = self.limit == limit && time < self.expires;
         u64::from(is_usable) * (self.units - self.spent).saturating_sub(self.held())
@@ -281,14 +289,16 @@ impl Books {
             beyond,
             admission.map_or(time, |it| if it.has_ended { u64::MAX } else { it.time }),
         );
+        let taken = held + unheld - self.usable(None, counter.limit, time);
         if cap != UNCAPPED {
-            paid = paid.min(held + unheld);
+            paid = paid.min(taken);
         }
         let starts_overage = kind != Overage::Reject && split.overage == 0 && paid < beyond;
         split.included += included;
         split.credits += paid;
         split.overage += beyond - paid;
         split.forgiven += held
+            .min(taken)
             .saturating_sub(paid)
             .min(split.overage.saturating_sub(cap + split.forgiven));
         self.hold(
@@ -329,7 +339,9 @@ impl Books {
             return;
         }
         for at in self.in_order() {
-            let missing = wanted.saturating_sub(self.held(account));
+            let missing = wanted
+                .saturating_sub(self.held(account))
+                .min(self.usable(None, limit, time));
             let credit = &mut self.credits[at];
             let units = missing.min(credit.free(limit, time));
             *credit.held_by.entry(account.clone()).or_default() += units;
@@ -342,7 +354,8 @@ impl Books {
         }
     }
 
-    /// Pays for units that were admitted at `time`, and ends the account's hold for them.
+    /// Pays for units that were admitted at `time`, and ends the account's hold for them, first on
+    /// the credits that paid.
     fn spend(
         &mut self,
         (account, limit): (&AccountId, (usize, usize)),
@@ -352,17 +365,16 @@ impl Books {
         let (mut rest, mut to_release) = (most, most);
         for at in self.in_order() {
             let credit = &mut self.credits[at];
-            let held = credit.held_by.entry(account.clone()).or_default();
-            (*held, to_release) = (
-                held.saturating_sub(to_release),
-                to_release.saturating_sub(*held),
-            );
             let can_pay = credit.limit == limit && time < credit.expires;
             let units = u64::from(can_pay) * rest.min(credit.units - credit.spent);
             credit.spent += units;
             rest -= units;
+            to_release -= credit.release(account, units);
             self.spenders
                 .extend((units > 0).then(|| (at, account.clone())));
+        }
+        for at in self.in_order() {
+            to_release -= self.credits[at].release(account, to_release);
         }
         most - rest
     }

@@ -156,10 +156,12 @@ impl AccountLayer {
         })
     }
 
-    /// When a credit expires, for ordering the credits that an account holds.
+    /// When a credit expires, for ordering the credits that an account holds. A voided one comes first.
     pub(super) fn credit_expires_at(&self, id: u64) -> Option<LedgerTime> {
         let credit = self.credits.records.get(&id);
-        credit.map(|credit| credit.expires_at())
+        credit
+            .filter(|credit| credit.voided == 0)
+            .map(|credit| credit.expires_at())
     }
 
     /// Stores a new credit.

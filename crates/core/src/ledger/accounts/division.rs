@@ -71,6 +71,8 @@ struct Dividing<'a> {
     /// The credits that no account held before the units were paid.
     unheld: Units,
     paid: Units,
+    /// The part of `paid` that came from credits which this account held.
+    paid_from_held: Units,
 }
 
 impl AccountLayer {
@@ -146,9 +148,11 @@ impl AccountLayer {
                     let paid = self.spend_credit(*credit, units);
                     units = units.saturating_sub(paid);
                     beyond.credits = beyond.credits.saturating_add(paid);
-                    passed
-                        .iter_mut()
-                        .for_each(|it| it.paid = it.paid.saturating_add(paid));
+                    for it in passed.iter_mut() {
+                        let held = self.end_hold(&mut it.tally, *credit, paid, CreditFate::Used);
+                        it.paid = it.paid.saturating_add(paid);
+                        it.paid_from_held = it.paid_from_held.saturating_add(held);
+                    }
                 }
             }
             let part = if is_billed {
@@ -189,7 +193,7 @@ impl AccountLayer {
         let beyond = units.saturating_sub(included);
         let unheld = match beyond {
             0 => 0,
-            _ => self.credits_left(account, &Tally::default()).0,
+            _ => self.unheld_credits(account),
         };
         Some(Dividing {
             index,
@@ -199,6 +203,7 @@ impl AccountLayer {
             beyond,
             unheld,
             paid: 0,
+            paid_from_held: 0,
         })
     }
 
@@ -211,21 +216,30 @@ impl AccountLayer {
             beyond,
             unheld,
             paid,
+            paid_from_held,
             ..
         } = quota;
-        let held = self.take_held(&mut tally, beyond, CreditFate::Used);
-        // The credits in a tally raise the account's limit. Those that another account has leased
-        // against must not do that, or both accounts could admit them.
+        let rest = beyond.saturating_sub(paid_from_held);
+        let held = self
+            .take_held(&mut tally, rest, CreditFate::Used)
+            .saturating_add(paid_from_held);
+        // The credits and the forgiven units in a tally raise the account's limit. Together they must
+        // not exceed what this division has taken from the held and the unheld credits. Otherwise a
+        // credit that was leased against before could be leased against again.
+        let taken = match held.saturating_add(unheld) {
+            0 => 0,
+            before => before.saturating_sub(self.unheld_credits(&line.account)),
+        };
         let credits = match terms.cap {
             UNCAPPED => paid,
-            _ => paid.min(held.saturating_add(unheld)),
+            _ => paid.min(taken),
         };
         tally.add_beyond(credits, (terms.overage, beyond.saturating_sub(credits)));
         tally.within_cap = tally.overage_total().min(terms.cap).max(tally.within_cap);
         let above_cap = tally.overage_total().saturating_sub(tally.cap(terms));
         tally.forgiven = tally
             .forgiven
-            .saturating_add(held.saturating_sub(credits).min(above_cap));
+            .saturating_add(held.min(taken).saturating_sub(credits).min(above_cap));
         self.store_tally(&line.account, tally, line.into());
     }
 }

@@ -49,7 +49,7 @@ impl AccountLayer {
     }
 
     /// The credits that an account holds or can take, and whether other accounts hold further ones.
-    pub(super) fn credits_left(&self, account: &AccountId, tally: &Tally) -> (Units, bool) {
+    fn credits_left(&self, account: &AccountId, tally: &Tally) -> (Units, bool) {
         let is_old = self.cluster_version() < CLUSTER_VERSION_4;
         let (mut left, mut elsewhere): (Units, Units) = (0, 0);
         for (id, credit) in self.credits_of(account) {
@@ -75,6 +75,12 @@ impl AccountLayer {
             true => (left.saturating_add(tally.held_total()), elsewhere > 0),
             false => (left.saturating_sub(elsewhere), left.min(elsewhere) > 0),
         }
+    }
+
+    /// The credits of an account that no account holds. They can be fewer than the sum of what each
+    /// credit has free, because a held credit that has paid for other usage is made up for by the others.
+    pub(super) fn unheld_credits(&self, account: &AccountId) -> Units {
+        self.credits_left(account, &Tally::default()).0
     }
 
     pub(super) fn supply_under(&self, account: &AccountId, row: &Row, terms: QuotaTerms) -> Supply {

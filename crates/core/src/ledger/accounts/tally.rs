@@ -275,7 +275,9 @@ impl AccountLayer {
             self.take_held(tally, held.saturating_sub(wanted), CreditFate::Freed);
             return;
         }
-        let mut missing = wanted.saturating_sub(held);
+        let mut missing = wanted
+            .saturating_sub(held)
+            .min(self.unheld_credits(account));
         let mut taken = Vec::new();
         for (id, credit) in self.credits_of(account) {
             let units = credit.free(self.meta.time).min(missing);
@@ -298,28 +300,40 @@ impl AccountLayer {
         if most == 0 {
             return 0;
         }
-        let mut order: Vec<(u64, Units)> = std::mem::take(&mut tally.held).into_iter().collect();
-        order.sort_by_key(|(id, _)| (self.credit_expires_at(*id), *id));
+        let mut order: Vec<u64> = tally.held.keys().copied().collect();
+        order.sort_by_key(|id| (self.credit_expires_at(*id), *id));
         if how == CreditFate::Freed {
             order.reverse();
         }
         let mut rest = most;
-        for (id, held) in order {
-            let units = held.min(rest);
-            rest = rest.saturating_sub(units);
-            if units < held {
-                tally.held.insert(id, held.saturating_sub(units));
-            }
-            if units > 0 {
-                self.update_credit(id, |credit| {
-                    credit.held = credit.held.saturating_sub(units);
-                    if how == CreditFate::Spent {
-                        credit.spent = credit.spent.saturating_add(units);
-                    }
-                });
-            }
+        for id in order {
+            rest = rest.saturating_sub(self.end_hold(tally, id, rest, how));
         }
         most.saturating_sub(rest)
+    }
+
+    /// Works like [`Self::take_held`] on one credit.
+    pub(super) fn end_hold(
+        &mut self,
+        tally: &mut Tally,
+        id: u64,
+        most: Units,
+        how: CreditFate,
+    ) -> Units {
+        let held = tally.held.remove(&id).unwrap_or(0);
+        let units = held.min(most);
+        if units < held {
+            tally.held.insert(id, held.saturating_sub(units));
+        }
+        if units > 0 {
+            self.update_credit(id, |credit| {
+                credit.held = credit.held.saturating_sub(units);
+                if how == CreditFate::Spent {
+                    credit.spent = credit.spent.saturating_add(units);
+                }
+            });
+        }
+        units
     }
 
     /// Records the events that an account's usage calls for and that it has not had yet.

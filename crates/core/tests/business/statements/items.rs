@@ -24,7 +24,7 @@ impl Book {
         }
     }
 
-    fn post(&mut self, item: UsageItem) {
+    pub(super) fn post(&mut self, item: UsageItem) {
         let (happened, items) = (item.admitted, vec![item.head()]);
         self.send_dated(
             (item.spent, vec![item.usage]),

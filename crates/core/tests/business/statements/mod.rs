@@ -1,6 +1,7 @@
 //! Statements, usage records and the archive in the ledger.
 
 mod calendars;
+mod credit_bound;
 mod items;
 
 use proptest::prelude::*;
