@@ -437,6 +437,8 @@ impl AdminClient {
                 return Tried::NotReached(format!("no connection within {:?}", patience.connect));
             }
         };
+        // The request would otherwise wait some 40 ms for the acknowledgement of the handshake's end.
+        drop(stream.set_nodelay(true));
         let cluster = &self.identity.cluster;
         let name = match ServerName::try_from(any_node_server_name(cluster)) {
             Ok(name) => name,
