@@ -2,9 +2,12 @@
 
 use crate::access::{World, apply, assert_done, assert_says, mac, name, new_key};
 use serde_json::json;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
+use tollgate_core::model::account::Environment::{Live, Test};
 use tollgate_core::protocol::access::{AccessChange, AdminRole, ResourceKind};
-use tollgate_core::protocol::admin::AdminReply;
+use tollgate_core::protocol::admin::{AdminReply, Change};
+use tollgate_core::protocol::item::RestrictedKey;
 use tollgate_core::protocol::portal::{PortalArea, PortalChange, PortalGrant, PortalSecret};
 
 fn send(world: &mut World, session: &str, change: PortalChange) -> AdminReply {
@@ -114,6 +117,34 @@ fn the_portal_is_no_way_around_approvals() {
     assert_says(&send(world, "s", rotate("k1")), "approval");
     assert_done(&send(world, "s", PortalChange::RevokeKey(name("k1"))));
     assert_says(&send(world, "s", create("k2")), "approval");
+}
+
+#[test]
+fn a_new_key_is_no_way_around_the_restrictions_of_the_others() {
+    let (live, test, expiring) = ((Live, None), (Test, None), (Live, Some(86_400_000)));
+    for (keys, expected) in [
+        (vec![test], "restricted"),
+        (vec![expiring], "restricted"),
+        (vec![live, expiring], "restricted"),
+        (vec![live, test], "revision"),
+    ] {
+        let world = &mut World::new(&[]);
+        send(world, "s", link("acme"));
+        send(world, "s", open(1));
+        for ((environment, lifetime_ms), id) in keys.into_iter().zip(["k1", "k2"]) {
+            let key = RestrictedKey {
+                id: name(id),
+                license: name("acme-1"),
+                environment,
+                mac: mac(1),
+                terms: Default::default(),
+                lifetime_ms,
+            };
+            world.send("ann", Change::CreateRestrictedKey(Box::new(Tagged(key))));
+            assert_done(&send(world, "s", PortalChange::RevokeKey(name(id))));
+        }
+        assert_says(&send(world, "s", create("k3")), expected);
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use super::records::{AccessKey, AccessRecord, PortalSession};
 use super::{audit, done, unchanged};
-use crate::base::tagged::Tagged;
+use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::LedgerTime;
 use crate::ledger::admin::{AdminLayer, keys, upsert};
 use crate::model::account::{Environment, Name};
@@ -147,6 +147,7 @@ pub(super) fn apply(
             require_own(&session, owner, "such license")?;
             count_new_secret(ledger, &mut session)?;
             require_not_barred(ledger, license)?;
+            require_unrestricted(ledger, license)?;
             require_room(ledger, &session.grant)?;
             require(
                 ledger.catalog.key(key.as_str()).is_none(),
@@ -306,6 +307,20 @@ fn require_not_barred(ledger: &AdminLayer, license: &Name) -> Result<(), AdminRe
             .take(KEYS_EVER_MAX)
             .any(is_suspended),
         SUSPENDED,
+    )
+}
+
+/// A new key is live and has no restrictions, so it must not give more than the seller's keys did.
+/// Revoked keys count too, because the customer can revoke them.
+fn require_unrestricted(ledger: &AdminLayer, license: &Name) -> Result<(), AdminReply> {
+    let keys = || ledger.catalog.keys_of(license, None).take(KEYS_EVER_MAX);
+    let live = || keys().filter(|key| key.environment == Environment::Live);
+    let is_unrestricted = |key: &Key| is_default(ledger.catalog.key_terms(key.id.as_str()));
+    let has_one = live().any(|key| key.revoked_at.is_none() && is_unrestricted(key));
+    let only_tests = keys().next().is_some() && live().next().is_none();
+    require(
+        has_one || (!only_tests && live().all(is_unrestricted)),
+        "the keys of this license are restricted: rotate one, or contact the API's provider",
     )
 }
 
