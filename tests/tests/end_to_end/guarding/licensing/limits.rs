@@ -217,6 +217,12 @@ fn keys_can_be_restricted_and_licenses_and_overrides_expire() {
     is_refused(&refusal(&late), 402, "license_suspended", "suspended");
     is_refused(&refusal(&brief), 401, "credential_expired", "expired");
     is_refused(&refusal(&raised), 429, "quota_exceeded", "calls");
-    assert_eq!(entitlements(&raised).json()["limits"][0]["limit"], 1);
+    // The issuer refuses as soon as the override has ended. The edge needs two more round trips to
+    // learn the new terms, so the refusal does not prove that it has them.
+    let limit = until("the end of the override at the edge", || {
+        let limit = entitlements(&raised).json()["limits"][0]["limit"].as_u64();
+        limit.filter(|limit| *limit != 1_000_000)
+    });
+    assert_eq!(limit, 1);
     entitlements(&trial).problem(402);
 }
