@@ -1,10 +1,12 @@
 //! Starts child processes, reads their CPU time and memory from `/proc`, and cleans up after them.
 
 use crate::Failure;
+use crate::events::WakeUps;
 use crate::options::Options;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tollgate::harness::process::{self, clean_command};
 
@@ -63,7 +65,7 @@ pub(crate) struct Memory {
 }
 
 /// A child process that is killed when it is dropped.
-pub(crate) struct Process(pub(crate) process::Process);
+pub(crate) struct Process(pub(crate) process::Process, Arc<WakeUps>);
 
 impl Process {
     /// Runs `program` in `dir`, with its output in `NAME.out` and its errors in `NAME.log`.
@@ -82,7 +84,8 @@ impl Process {
         let output = Some(File::create(log.with_extension("out"))?);
         let process = process::Process::start(name, command.args(arguments), &log, output)
             .map_err(|error| format!("cannot run setpriv, which is in util-linux: {error}"))?;
-        Ok(Self(process))
+        let wake_ups = WakeUps::watch(process.pid());
+        Ok(Self(process, wake_ups))
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -100,6 +103,10 @@ impl Process {
             }
             _ => Err(self.0.failure("has exited").into()),
         }
+    }
+
+    pub(crate) fn wake_ups(&self) -> Result<f64, Failure> {
+        self.1.read()
     }
 
     pub(crate) fn memory(&self) -> Result<Memory, Failure> {

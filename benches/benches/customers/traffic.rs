@@ -390,7 +390,7 @@ impl Subject {
         for (group, processes) in self.groups() {
             let wake_ups = processes
                 .iter()
-                .map(events::wake_ups)
+                .map(Process::wake_ups)
                 .sum::<Result<_, _>>()?;
             events.push((format!("wake-ups of {group}s"), wake_ups));
             cpu.push(processes.iter().map(Process::cpu).sum::<Result<_, _>>()?);
