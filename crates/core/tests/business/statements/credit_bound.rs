@@ -113,7 +113,7 @@ fn check(cap: u64, steps: &[Step]) -> u64 {
             }
             Step::UseUnleased(at, units) => unreported.push(item(&book, at, 0, units)),
             Step::Report(at) if !unreported.is_empty() => {
-                book.post(unreported.remove(at % unreported.len()))
+                book.post(unreported.remove(at % unreported.len()));
             }
             Step::Use(..) | Step::Report(_) => {}
         }
