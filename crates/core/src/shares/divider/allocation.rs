@@ -418,7 +418,7 @@ impl Allocation {
         any
     }
 
-    /// Does whatever is due: frees shares, recomputes targets, sends shares and answers asks.
+    /// Does whatever is due: frees shares, recomputes targets, answers asks and sends shares.
     pub(super) fn visit(&mut self, mut visit: VisitInputs<'_>) -> VisitResults {
         let VisitInputs { now, .. } = visit;
         let mut seen = VisitResults::default();
@@ -443,14 +443,10 @@ impl Allocation {
             self.recall(now, visit.contacts);
             // A share that grew now would take capacity from the central bucket without any of the
             // units that are about to be handed over.
-            if !is_early && self.tick.take(now) {
-                if self
-                    .divided_at
-                    .is_none_or(|at| now.since_ms(at) >= DIVIDE_MS)
-                {
-                    self.aim(now, visit.contacts);
-                }
-                self.give(&mut visit, &mut seen);
+            let moves_shares = !is_early && self.tick.take(now);
+            let is_old = |at| now.since_ms(at) >= DIVIDE_MS;
+            if moves_shares && self.divided_at.is_none_or(is_old) {
+                self.aim(now, visit.contacts);
             }
             let comes_back = self.mode.is_undivided() && self.rows.values().any(EdgeShare::holds);
             let more_comes = comes_back || visit.is_beginning;
@@ -463,6 +459,10 @@ impl Allocation {
                 &mut self.rows,
                 &mut self.served,
             );
+            // Waiting checks come first, because a growing share may take all units of the bucket.
+            if moves_shares {
+                self.give(&mut visit, &mut seen);
+            }
             if self.is_over() {
                 // Shares from a higher limit refill faster than the refund formula assumes.
                 self.asks.refunds = Refunds::default();
@@ -736,4 +736,47 @@ fn reached_percent(share: Share, aim: Share) -> u64 {
         (share.refill.units_per_hour(), aim.refill.units_per_hour())
     };
     has.saturating_mul(100).checked_div(of).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::time::Received;
+
+    #[test]
+    fn a_growing_share_does_not_take_the_unit_of_a_waiting_check() {
+        let (now, asker, other) = (Mono(10_000), Boot(1), Boot(2));
+        let mut contacts = EdgeContacts::default();
+        contacts.hear(Received(now), asker);
+        contacts.hear(Received(now), other);
+        let rate = Rate::per_hour(7200).unwrap();
+        let mut allocation = Allocation::new(now, None, Bound::Rate { rate, burst: 20 });
+        allocation.own.put(now, 3);
+        allocation.rows.entry(other).or_default().aim = Some(Share {
+            refill: Rate::per_hour(3600).unwrap(),
+            cap: 10,
+        });
+        allocation.divided_at = Some(now);
+        allocation.tick.hurry(now);
+        let ask = Ask {
+            number: AskNo(1),
+            account: AccountId::parse("live/acme/-/customer/pace/open").unwrap(),
+            cost: 1,
+            waited_ms: 0,
+        };
+        allocation.ask(now, asker, &ask);
+        allocation.rows.entry(other).or_default().note_ask(now, 1);
+
+        let results = allocation.visit(VisitInputs {
+            now,
+            contacts: &contacts,
+            gives: true,
+            is_beginning: false,
+            frees: false,
+            last_rev: &mut Rev::default(),
+        });
+
+        assert_eq!(results.answers[0].1.retry_ms, None);
+        assert_eq!(results.told[0].2.brings, 2);
+    }
 }
