@@ -125,7 +125,9 @@ impl World {
     /// An edge crashes and, in most runs, starts again some time later.
     pub(super) fn crash_and_restart(&mut self, edge: usize) {
         self.crash_edge(edge);
-        if !self.scenario.edges_stay_dead || self.random.faults.chance(500) {
+        // The end of a run needs the first edge, which may notice its twin only after the healing.
+        let is_needed = edge == 0 && !self.busy;
+        if is_needed || !self.scenario.edges_stay_dead || self.random.faults.chance(500) {
             self.start_edge_later(edge, 3000);
         }
     }

@@ -34,6 +34,12 @@ fn what_was_found_stays_mended() {
 }
 
 #[test]
+fn the_first_edge_comes_back_if_its_twin_stops_it_after_the_healing() {
+    let broken = sim::run(160_279_919_268_595, 0).broken;
+    assert!(broken.is_none(), "{broken:?}");
+}
+
+#[test]
 fn no_promise_breaks_in_a_short_sweep() {
     let sweep = sweep(sim::judge, 1, 40, |_| ());
     let broken: Vec<_> = sweep
