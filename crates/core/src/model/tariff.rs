@@ -338,7 +338,7 @@ impl Tariff {
     /// # Errors
     /// Returns the first requirement that is not met. A missing feature comes before a missing
     /// scope, because a key with more scopes would not help.
-    #[inline]
+    #[inline(always)]
     pub fn permit(&self, route: Option<&Route>, needs: &Needs<'_>) -> Result<(), Denied> {
         let CallerTerms { plan, allow_ip, .. } = &*self.terms;
         let is_allowed = |source| allow_ip.iter().any(|network| network.contains(source));
@@ -369,7 +369,7 @@ impl Tariff {
     ///
     /// # Errors
     /// Returns [`Denied`] if the costs name an unknown meter or exceed a bound.
-    #[inline]
+    #[inline(always)]
     pub fn price(
         &self,
         route: Option<&Route>,

@@ -3,18 +3,18 @@
 //! Each license has its own short list, and equal refusals share an entry. A flood therefore pushes out
 //! neither other licenses nor the other reasons of its own.
 
+use hashlink::{DefaultHashBuilder, LruCache};
+use std::hash::BuildHasher;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
-use tollgate_core::base::digest::hash64;
-use tollgate_core::base::recent::RecentMap;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::inquiry::{REFUSALS_PER_LICENSE_MAX, RecentRefusal};
 
 /// The licenses are spread over this many locks.
 const SHARDS: usize = 32;
-/// About this many licenses are remembered, and never more than twice as many.
-const LICENSES: usize = 4096;
+/// At most this many licenses are remembered.
+const LICENSES: usize = 8192;
 /// A refusal joins an equal one that is at most this old.
 const RUN_GAP_MS: u64 = 60_000;
 
@@ -29,22 +29,62 @@ pub(crate) struct RefusedRequest<'a> {
     pub(crate) address: Option<IpAddr>,
 }
 
-type Shard = Mutex<RecentMap<Name, Vec<RecentRefusal>>>;
+impl RefusedRequest<'_> {
+    /// Counts this refusal in the last of `runs`, which is an equal one if that is recent enough.
+    fn add_to(&self, runs: &mut Vec<RecentRefusal>) {
+        let continued = runs.iter().rposition(|run| {
+            (&run.key, &*run.reason) == (self.key, self.reason)
+                && (run.route.as_ref(), run.limit.as_ref()) == (self.route, self.limit)
+                && self.time.since_ms(run.last) <= RUN_GAP_MS
+        });
+        if let Some(at) = continued {
+            let run = &mut runs[at];
+            (run.last, run.address) = (run.last.max(self.time), self.address);
+            run.count += 1;
+            runs[at..].rotate_left(1);
+            return;
+        }
+        if runs.len() >= REFUSALS_PER_LICENSE_MAX {
+            runs.remove(0);
+        }
+        runs.reserve_exact(1);
+        runs.push(self.new_run());
+    }
+
+    fn new_run(&self) -> RecentRefusal {
+        RecentRefusal {
+            first: self.time,
+            last: self.time,
+            count: 1,
+            key: self.key.clone(),
+            route: self.route.cloned(),
+            reason: self.reason.to_owned(),
+            limit: self.limit.cloned(),
+            address: self.address,
+        }
+    }
+}
+
+type Shard = Mutex<LruCache<Name, Vec<RecentRefusal>>>;
 
 /// The refusals of the licenses that were refused last, oldest first.
-pub(crate) struct RecentRefusals(Box<[Shard]>);
+pub(crate) struct RecentRefusals {
+    shards: Box<[Shard]>,
+    hasher: DefaultHashBuilder,
+}
 
 impl RecentRefusals {
     pub(crate) fn new() -> Self {
-        Self(
-            (0..SHARDS)
-                .map(|_| Mutex::new(RecentMap::new(LICENSES / SHARDS)))
+        Self {
+            hasher: DefaultHashBuilder::default(),
+            shards: (0..SHARDS)
+                .map(|_| Mutex::new(LruCache::new(LICENSES / SHARDS)))
                 .collect(),
-        )
+        }
     }
 
     fn shard(&self, license: &Name) -> &Shard {
-        &self.0[usize::from(hash64(license).to_le_bytes()[0]) % SHARDS]
+        &self.shards[usize::from(self.hasher.hash_one(license).to_le_bytes()[0]) % SHARDS]
     }
 
     /// Remembers a refusal. Unless the check `may_wait`, it is left out while another thread has the lock.
@@ -56,32 +96,11 @@ impl RecentRefusals {
             shard.try_lock().ok()
         };
         let Some(mut licenses) = locked else { return };
-        let runs = licenses.get_or_insert_with(refused.license.clone(), Vec::new);
-        let continued = runs.iter().rposition(|run| {
-            (&run.key, &*run.reason) == (refused.key, refused.reason)
-                && (run.route.as_ref(), run.limit.as_ref()) == (refused.route, refused.limit)
-                && refused.time.since_ms(run.last) <= RUN_GAP_MS
-        });
-        let mut run = match continued {
-            Some(at) => runs.remove(at),
-            None => RecentRefusal {
-                first: refused.time,
-                last: refused.time,
-                count: 0,
-                key: refused.key.clone(),
-                route: refused.route.cloned(),
-                reason: refused.reason.to_owned(),
-                limit: refused.limit.cloned(),
-                address: None,
-            },
-        };
-        (run.last, run.address) = (run.last.max(refused.time), refused.address);
-        run.count += 1;
-        if runs.len() >= REFUSALS_PER_LICENSE_MAX {
-            runs.remove(0);
+        if let Some(runs) = licenses.get_mut(refused.license) {
+            refused.add_to(runs);
+        } else {
+            licenses.insert(refused.license.clone(), vec![refused.new_run()]);
         }
-        runs.reserve_exact(1);
-        runs.push(run);
     }
 
     pub(crate) fn of(&self, license: &Name) -> Vec<RecentRefusal> {
@@ -89,7 +108,7 @@ impl RecentRefusals {
             .shard(license)
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        licenses.get(license).cloned().unwrap_or_default()
+        licenses.peek(license).cloned().unwrap_or_default()
     }
 }
 
@@ -140,6 +159,6 @@ mod tests {
         let licenses = || (0..5 * LICENSES).map(|number| number.to_string());
         licenses().for_each(|license| refuse(&recent, &license, "rate_limited", 0));
         let kept = licenses().filter(|license| !counts(&recent, license).is_empty());
-        assert!((LICENSES..=2 * LICENSES).contains(&kept.count()));
+        assert_eq!(kept.count(), LICENSES);
     }
 }

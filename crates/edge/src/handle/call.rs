@@ -44,7 +44,7 @@ impl Edge {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn decision(&self, now: Mono, outcome: Outcome, found: &Found<'_>) -> Decision {
         Decision {
             outcome,

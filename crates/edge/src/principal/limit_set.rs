@@ -253,7 +253,7 @@ impl LimitSet {
     ///
     /// It locks only a rate that has a debt or a credit, and allocates only for a forced charge that
     /// finds too few units. Permits that it takes must be released through [`Permits`](super::Permits).
-    #[inline]
+    #[inline(always)]
     pub(crate) fn charge(
         &self,
         charge: &Charge,
