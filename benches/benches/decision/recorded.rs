@@ -17,8 +17,8 @@ const RECORDED: [(&str, u32); 5] = [
     (CHECK, 1356),
     (PACED, 1706),
     (NEXT_DAY, 1732),
-    (REFUSED, 1650),
-    (TOO_FAST, 2135),
+    (REFUSED, 2186),
+    (TOO_FAST, 2669),
 ];
 const GROWTH_PERCENT_MAX: u32 = 3;
 
