@@ -55,6 +55,7 @@ impl Load {
 /// A rate for each of some accounts, and the load of each edge on every one of them.
 #[derive(Clone, Debug)]
 struct Traffic {
+    seed: u64,
     accounts: u32,
     per_minute: u64,
     burst: u64,
@@ -67,6 +68,7 @@ struct Traffic {
 /// One account for twenty minutes.
 fn traffic(per_minute: u64, burst: u64, loads: &[Load]) -> Traffic {
     Traffic {
+        seed: 1,
         accounts: 1,
         per_minute,
         burst,
@@ -95,7 +97,7 @@ impl Traffic {
     /// Returns what passed in percent of what one bucket admits, and the tally of each edge.
     fn run(&self) -> (f64, Vec<Tally>) {
         let (per_hour, burst) = (self.per_minute * 60, self.burst);
-        let mut cluster = Cluster::for_shares(1, self.loads.len());
+        let mut cluster = Cluster::for_shares(self.seed, self.loads.len());
         cluster.set_limit(match self.accounts {
             1 => Limit::Rate(per_hour, burst),
             _ => Limit::RatePerUser(per_hour, burst),
@@ -300,11 +302,31 @@ fn a_hundred_rates_take_no_more_messages() {
 fn thousands_of_rates_take_no_more_messages() {
     // In the last row, a tenth of all accounts moves on each tick.
     let flat = FLAT.into_iter().chain([(30, &[50, 20, 5][..])]);
-    // Among thousands of rates of 10 a second, a few leave saturation by chance. Their checks then ask
-    // the issuer for three seconds, until the rate is saturated again.
-    let most = |row| if row == FLAT[3] { 10.0 } else { 4.0 };
-    assert_all(flat, |row| is_cheap(3334, row, most(row)));
-    // Checks ask here, so only what passes is judged.
+    // The next test judges the row that is left out.
+    assert_all(flat.filter(|row| *row != FLAT[3]), |row| {
+        is_cheap(3334, row, 4.0)
+    });
+}
+
+/// Among thousands of rates of 10 a second, a few leave saturation by chance. Their checks then ask
+/// the issuer for three seconds. The count of one run depends on how many do, so the mean is judged.
+#[test]
+#[ignore = "takes minutes: `cargo xtask rate-messages`"]
+fn thousands_of_slow_rates_rarely_leave_saturation() {
+    let mut traffic = traffic(600, 10, &[20, 1, 1].map(steady)).of(3334, 40);
+    let messages = [1, 2, 3, 4, 5, 6].map(|seed| {
+        traffic.seed = seed;
+        let (used, tallies) = traffic.run();
+        assert!(used >= 92.0, "seed {seed}");
+        traffic.messages(&tallies)
+    });
+    let mean = messages.iter().sum::<f64>() / messages.len() as f64;
+    assert!(mean <= 10.0, "{messages:?}");
+}
+
+#[test]
+#[ignore = "takes minutes: `cargo xtask rate-messages`"]
+fn thousands_of_rates_whose_checks_ask_are_used() {
     let asking = [
         (100, [30, 10, 5]),
         (30, [12, 12, 12]),
