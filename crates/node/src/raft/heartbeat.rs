@@ -1,10 +1,7 @@
 //! Paces the leader's heartbeats, and warns when a round trip to another node is too long for them.
 //!
-//! openraft uses one setting both as the time between heartbeats and as their timeout. This task
-//! triggers the heartbeats instead, so that an answer may take longer than the time between two.
-//!
-//! A confirmation sends heartbeats too, so the timer starts again with each. openraft's own timer only
-//! starts elections, and runs only on a follower that has not heard from a leader for a while.
+//! A confirmation sends heartbeats too, and openraft's own timer would send further ones in between.
+//! This task's timer starts again with each confirmation, so a healthy cluster needs no others.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,8 +14,11 @@ use super::consensus::RaftStatus;
 use super::settings::RaftSettings;
 use super::transport::Transport;
 
+/// How often a follower looks at the round trips to the other nodes.
+const FOLLOWER_PAUSE_MS: u64 = 1000;
+
 /// Runs until the node stops. `beats` is notified when this node has sent heartbeats for a
-/// confirmation, or has accepted an append from a leader.
+/// confirmation.
 pub(super) async fn run(
     raft: Raft,
     transport: Arc<dyn Transport>,
@@ -30,11 +30,10 @@ pub(super) async fn run(
     let mut distant = DistantPeers::new(settings.round_trip_max());
     loop {
         let is_leader = standing.borrow().is_leader;
-        // No election begins sooner than `election_max_ms` after an append.
         let pause_ms = if is_leader {
             settings.heartbeat_ms
         } else {
-            settings.election_min_ms
+            FOLLOWER_PAUSE_MS
         };
         let is_late = tokio::select! {
             () = beats.notified() => false,
@@ -43,7 +42,6 @@ pub(super) async fn run(
             _ = stopping.wait_for(|stopping| *stopping) => return,
         };
         let is_leader = standing.borrow().is_leader;
-        raft.runtime_config().tick(is_late && !is_leader);
         // An error means that Raft has stopped, which the storage watcher reports.
         if is_late && is_leader && raft.trigger().heartbeat().await.is_err() {
             return;

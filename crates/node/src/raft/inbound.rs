@@ -14,6 +14,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver;
 use serde_bytes::ByteBuf;
 use tokio::sync::{Notify, watch};
 use tollgate_core::base::ids::NodeId;
@@ -21,7 +22,9 @@ use tollgate_wire::frame::{COALESCE_MAX, Class};
 use tollgate_wire::quic::{Accepted, CloseCode, Connection, Framed};
 
 use super::Raft;
-use super::message::{self, RaftAnswer, RaftCall, SnapshotAnswer, SnapshotStart};
+use super::message::{
+    self, AppendAnswer, AppendRange, RaftAnswer, RaftCall, SnapshotAnswer, SnapshotStart,
+};
 use super::network::SNAPSHOT_STALL_MAX;
 use super::node::RaftHooks;
 use super::progress::IncomingSnapshot;
@@ -166,19 +169,19 @@ impl Inbound {
         }
         match call {
             RaftCall::Append(request) => {
-                let beats = self.beats.clone();
+                let range = AppendRange::of(&request);
                 Box::pin(async move {
                     let appended = raft.append_entries(request).await;
-                    if appended.as_ref().is_ok_and(|it| it.is_success()) {
-                        beats.notify_one();
-                    }
+                    let appended = appended.map(|result| AppendAnswer::new(&result, range));
                     answer(appended, RaftAnswer::Append)
                 })
             }
-            RaftCall::Vote(request) => {
+            RaftCall::Vote(call) => {
+                let request = call.to_request(self.own_vote());
                 Box::pin(async move { answer(raft.vote(request).await, RaftAnswer::Vote) })
             }
-            RaftCall::PreVote(request) => {
+            RaftCall::PreVote(call) => {
+                let request = call.to_request(self.own_vote());
                 Box::pin(async move { answer(raft.pre_vote(request).await, RaftAnswer::Vote) })
             }
             RaftCall::TransferLeader(request) => Box::pin(async move {
@@ -201,6 +204,10 @@ impl Inbound {
                 Box::pin(async move { RaftAnswer::Forwarded(fates.await) })
             }
         }
+    }
+
+    fn own_vote(&self) -> Vote {
+        self.raft.metrics().borrow_watched().vote
     }
 
     /// Performs a ReadIndex and then calls the hook, so that only a node that is still the leader
@@ -365,9 +372,9 @@ fn refuse_vote(vote: &Vote, peer: u64) -> Option<String> {
 
 /// Rejects an append whose commit is from a later term than its leader's.
 ///
-/// openraft 0.10.0-alpha.37 can build one if a replication task stalls while its node is deposed
+/// A leader of release 0.2.0 or 0.3.0 can send one if its replication task stalls while it is deposed
 /// and elected again. The follower would then apply entries of the old term that were never
-/// committed.
+/// committed. This check is needed for as long as those releases can be upgraded without stopping.
 fn refuse_later_commit(request: &AppendRequest) -> Option<String> {
     let term = request.vote.leader_id.term;
     let committed = request.leader_commit?.committed_leader_id().term;

@@ -173,7 +173,7 @@ fn members(metrics: &RaftMetrics, within: Duration) -> Option<Members> {
     };
     Some(Members {
         voters: membership.voter_ids().map(NodeId).collect(),
-        learners: membership.learner_ids().map(NodeId).collect(),
+        learners: membership.non_write_voter_ids().map(NodeId).collect(),
         live: membership
             .nodes()
             .map(|(node, _)| *node)
@@ -233,7 +233,7 @@ pub async fn give_votes(node: RaftNode, ledger: SharedLedger, fatal: Fatal) {
     let mut metrics = node.raft().server_metrics();
     loop {
         let members = metrics.borrow_watched().membership_config.clone();
-        let has_learners = members.membership().learner_ids().next().is_some();
+        let has_learners = members.membership().non_write_voter_ids().next().is_some();
         tokio::select! {
             () = tokio::time::sleep(LOOK_INTERVAL), if has_learners => {}
             Ok(()) = metrics.changed(), if !has_learners => {}

@@ -16,11 +16,14 @@ use openraft::{BasicNode, OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetwor
 use tollgate_wire::frame::Class;
 
 use super::compaction::SentSnapshots;
-use super::message::{self, RaftAnswer, RaftCall, SnapshotAnswer, SnapshotStart};
+use super::message::{
+    self, AppendRange, RaftAnswer, RaftCall, SnapshotAnswer, SnapshotStart, VoteCall,
+};
 use super::reachability::{CallPurpose, Reachability};
+use super::settings::RaftSettings;
 use super::transport::{CallError, Peer, Transport};
 use crate::raft_types::{
-    AppendRequest, AppendResponse, SnapshotResponse, TransferRequest, TransferResponse, TypeConfig,
+    AppendRequest, AppendResult, SnapshotResponse, TransferRequest, TransferResponse, TypeConfig,
     Vote, VoteRequest, VoteResponse,
 };
 use crate::storage::{Snapshot, SnapshotFile};
@@ -32,9 +35,6 @@ const APPEND_DEADLINE: Duration = Duration::from_secs(2);
 /// The transfer of a snapshot fails if the peer takes none of it for this long.
 pub(super) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(30);
 
-/// How much earlier than openraft a call times out, so that the failure is seen and logged here.
-const DEADLINE_MARGIN: Duration = Duration::from_millis(5);
-
 /// The delays between attempts to reach a peer. The last one repeats.
 const BACKOFF_MS: [u64; 4] = [20, 50, 100, 200];
 
@@ -42,6 +42,9 @@ const BACKOFF_MS: [u64; 4] = [20, 50, 100, 200];
 #[derive(Clone)]
 pub(crate) struct Factory {
     own: u64,
+    /// The timeout for heartbeats and votes. It is as long as a leader's lease, because a later answer
+    /// could not extend that.
+    control_deadline: Duration,
     transport: Arc<dyn Transport>,
     sent: SentSnapshots,
     reachability: Reachability,
@@ -52,15 +55,22 @@ pub(crate) struct PeerClient {
     own: u64,
     peer: Peer,
     class: Class,
+    control_deadline: Duration,
     transport: Arc<dyn Transport>,
     sent: SentSnapshots,
     reachability: Reachability,
 }
 
 impl Factory {
-    pub(super) fn new(own: u64, transport: Arc<dyn Transport>, sent: SentSnapshots) -> Self {
+    pub(super) fn new(
+        own: u64,
+        settings: &RaftSettings,
+        transport: Arc<dyn Transport>,
+        sent: SentSnapshots,
+    ) -> Self {
         Self {
             own,
+            control_deadline: Duration::from_millis(settings.election_max_ms),
             transport,
             sent,
             reachability: Reachability::default(),
@@ -75,6 +85,7 @@ impl Factory {
                 address: node.addr.clone(),
             },
             class,
+            control_deadline: self.control_deadline,
             transport: self.transport.clone(),
             sent: self.sent.clone(),
             reachability: self.reachability.clone(),
@@ -121,6 +132,14 @@ impl PeerClient {
         result
     }
 
+    async fn ask_for_vote(&self, call: RaftCall) -> CallResult<VoteResponse> {
+        let called = self.call(Class::Control, RPCTypes::Vote, &call, self.control_deadline);
+        match called.await? {
+            RaftAnswer::Vote(response) => Ok(response),
+            other => Err(unexpected(&other)),
+        }
+    }
+
     fn decode<T: serde::de::DeserializeOwned>(
         &self,
         kind: RPCTypes,
@@ -140,11 +159,6 @@ impl PeerClient {
     }
 }
 
-/// Gives a call nearly all the time that openraft allows, because a late answer counts as none.
-fn deadline_of(option: &RPCOption) -> Duration {
-    option.hard_ttl().saturating_sub(DEADLINE_MARGIN)
-}
-
 fn unexpected(answer: &RaftAnswer) -> RPCError<TypeConfig> {
     let words = format!("the response does not match the request: {answer:?}");
     NetworkError::from_string(words).into()
@@ -156,43 +170,32 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn append_entries(
         &mut self,
         rpc: AppendRequest,
-        option: RPCOption,
-    ) -> CallResult<AppendResponse> {
+        _: RPCOption,
+    ) -> CallResult<AppendResult> {
         let deadline = if rpc.entries.is_empty() {
-            deadline_of(&option)
+            self.control_deadline
         } else {
             APPEND_DEADLINE
         };
+        let range = AppendRange::of(&rpc);
         let call = RaftCall::Append(rpc);
-        let called = self
+        let answer = self
             .call(self.class, RPCTypes::AppendEntries, &call, deadline)
-            .await;
-        match called? {
-            RaftAnswer::Append(response) => Ok(response),
-            other => Err(unexpected(&other)),
-        }
+            .await?;
+        let result = match &answer {
+            RaftAnswer::Append(appended) => appended.to_result(range),
+            _ => None,
+        };
+        result.ok_or_else(|| unexpected(&answer))
     }
 
-    async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> CallResult<VoteResponse> {
-        let call = RaftCall::Vote(rpc);
-        match self
-            .call(Class::Control, RPCTypes::Vote, &call, deadline_of(&option))
-            .await?
-        {
-            RaftAnswer::Vote(response) => Ok(response),
-            other => Err(unexpected(&other)),
-        }
+    async fn vote(&mut self, rpc: VoteRequest, _: RPCOption) -> CallResult<VoteResponse> {
+        self.ask_for_vote(RaftCall::Vote(VoteCall::new(&rpc))).await
     }
 
-    async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> CallResult<VoteResponse> {
-        let call = RaftCall::PreVote(rpc);
-        match self
-            .call(Class::Control, RPCTypes::Vote, &call, deadline_of(&option))
-            .await?
-        {
-            RaftAnswer::Vote(response) => Ok(response),
-            other => Err(unexpected(&other)),
-        }
+    async fn pre_vote(&mut self, rpc: VoteRequest, _: RPCOption) -> CallResult<VoteResponse> {
+        self.ask_for_vote(RaftCall::PreVote(VoteCall::new(&rpc)))
+            .await
     }
 
     async fn full_snapshot(
@@ -230,7 +233,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn transfer_leader(
         &mut self,
         req: TransferRequest,
-        option: RPCOption,
+        _: RPCOption,
     ) -> CallResult<TransferResponse> {
         let call = RaftCall::TransferLeader(req);
         match self
@@ -238,7 +241,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                 Class::Control,
                 RPCTypes::TransferLeader,
                 &call,
-                deadline_of(&option),
+                self.control_deadline,
             )
             .await?
         {

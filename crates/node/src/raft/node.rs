@@ -100,7 +100,7 @@ impl RaftNode {
             let (log, state) = store.halves();
             let applied = state.applied_index();
             let sent = SentSnapshots::default();
-            let factory = Factory::new(own, transport.clone(), sent.clone());
+            let factory = Factory::new(own, settings, transport.clone(), sent.clone());
             let raft = Raft::new(own, config, factory, log, state)
                 .await
                 .map_err(|error| StartError::Raft(error.to_string()))?;
@@ -259,7 +259,7 @@ impl RaftNode {
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.shared.stop.send_replace(true);
-            if let Err(error) = self.shared.raft.shutdown().await {
+            if let Err(error) = self.shared.raft.try_shutdown().await {
                 tracing::warn!(%error, "the Raft task ended with an error");
             }
             let mut tasks = self.shared.tasks.lock().await;

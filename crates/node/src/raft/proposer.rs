@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use openraft::errors::{ClientWriteError, Fatal};
+use openraft::raft::WriteOption;
 use serde_bytes::{ByteBuf, Bytes};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -359,7 +360,8 @@ impl ProposerTask {
         let deadline = round_deadline(rounds.iter().flatten(), COMMIT_DEADLINE);
         let began = Instant::now();
         let mut untaken = None;
-        match tokio::time::timeout_at(deadline, self.raft.client_write_many(entries)).await {
+        let writing = self.raft.client_write_many(entries, WriteOption::default());
+        match tokio::time::timeout_at(deadline, writing).await {
             Ok(Ok(mut results)) => {
                 let mut rejected = Vec::new();
                 while let Some(jobs) = rounds.pop_front() {

@@ -123,9 +123,10 @@ impl RaftSettings {
         }
         let config = Config {
             cluster_name: cluster.to_owned(),
-            // openraft discards an answer that takes longer than its heartbeat interval. The
-            // interval therefore serves only as that timeout, and `heartbeat` sets the pace.
+            // The module `heartbeat` sets the pace. openraft uses its interval only as the time that it
+            // expects an answer to take.
             heartbeat_interval: self.round_trip_max_ms(),
+            enable_tick: false,
             enable_heartbeat: false,
             quorum_loss_probe_interval: Some(
                 self.election_max_ms.saturating_mul(QUIET_ELECTION_TIMEOUTS),
@@ -139,7 +140,7 @@ impl RaftSettings {
             max_in_snapshot_log_to_keep: u64::MAX,
             api_channel_size: Some(API_QUEUE_MAX),
             enable_pre_vote: Some(true),
-            // The vote comes back uncommitted anyway; this says it twice.
+            // A former leader that restarts waits for its election timeout like any other node.
             enable_leader_restore: Some(false),
             ..Config::default()
         };

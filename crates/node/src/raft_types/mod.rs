@@ -31,7 +31,7 @@ pub type Vote = alias::VoteOf<TypeConfig>;
 /// A log entry.
 pub type RaftEntry = alias::EntryOf<TypeConfig>;
 /// The content of a log entry.
-pub(crate) type Payload = openraft::EntryPayload<EncodedBatch, u64, openraft::BasicNode>;
+pub(crate) type Payload = alias::EntryPayloadOf<TypeConfig>;
 /// A membership with the id of the entry that set it.
 pub type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 /// What a snapshot covers.
@@ -80,8 +80,8 @@ impl<'de> Deserialize<'de> for EncodedBatch {
 }
 
 /// The encoded replies to one batch, in the order of its commands. It is empty for Raft's own
-/// entries. It is serializable only because openraft requires that.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// entries.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncodedReplies(pub Vec<Vec<u8>>);
 
 impl fmt::Display for EncodedReplies {
@@ -94,7 +94,7 @@ impl fmt::Display for EncodedReplies {
 pub type Membership = openraft::Membership<u64, openraft::BasicNode>;
 
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendResponse = openraft::raft::AppendEntriesResponse<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 pub(crate) type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<TypeConfig>;

@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft_types::form::{EntryForm, HasForm, LogIdForm, VoteForm};
 use crate::raft_types::{
-    AppendRequest, AppendResponse, SnapshotResponse, TransferRequest, TransferResponse,
-    VoteRequest, VoteResponse,
+    AppendRequest, SnapshotResponse, TransferRequest, TransferResponse, VoteResponse,
 };
 
 #[derive(Serialize, Deserialize)]
@@ -36,69 +35,6 @@ impl HasForm for AppendRequest {
             prev_log_id: HasForm::from_form(form.previous)?,
             entries: HasForm::from_form(form.entries)?,
             leader_commit: HasForm::from_form(form.committed)?,
-        })
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) enum AppendResponseForm {
-    /// The follower has all the entries.
-    Appended,
-    /// The follower has the entries up to this one.
-    AppendedUpTo(Option<LogIdForm>),
-    /// The follower does not have the previous entry.
-    Conflict,
-    /// The follower has this vote, which is higher than the leader's.
-    HigherVote(VoteForm),
-}
-
-impl HasForm for AppendResponse {
-    type Form = AppendResponseForm;
-
-    fn to_form(&self) -> Self::Form {
-        match self {
-            Self::Success => AppendResponseForm::Appended,
-            Self::PartialSuccess(last) => AppendResponseForm::AppendedUpTo(last.to_form()),
-            Self::Conflict => AppendResponseForm::Conflict,
-            Self::HigherVote(vote) => AppendResponseForm::HigherVote(vote.to_form()),
-        }
-    }
-
-    fn from_form(form: Self::Form) -> Result<Self, String> {
-        Ok(match form {
-            AppendResponseForm::Appended => Self::Success,
-            AppendResponseForm::AppendedUpTo(id) => Self::PartialSuccess(HasForm::from_form(id)?),
-            AppendResponseForm::Conflict => Self::Conflict,
-            AppendResponseForm::HigherVote(vote) => Self::HigherVote(HasForm::from_form(vote)?),
-        })
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct VoteRequestForm {
-    vote: VoteForm,
-    /// The last entry in the candidate's log.
-    last: Option<LogIdForm>,
-    /// True if the leader of the term before `vote` asked the candidate to take over.
-    is_transfer: bool,
-}
-
-impl HasForm for VoteRequest {
-    type Form = VoteRequestForm;
-
-    fn to_form(&self) -> Self::Form {
-        VoteRequestForm {
-            vote: self.vote.to_form(),
-            last: self.last_log_id.to_form(),
-            is_transfer: self.leadership_transfer,
-        }
-    }
-
-    fn from_form(form: Self::Form) -> Result<Self, String> {
-        Ok(Self {
-            vote: HasForm::from_form(form.vote)?,
-            last_log_id: HasForm::from_form(form.last)?,
-            leadership_transfer: form.is_transfer,
         })
     }
 }

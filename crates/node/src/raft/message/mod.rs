@@ -8,9 +8,11 @@
 //! * Append a variant to `RaftCall`. An older node answers it with `RaftAnswer::Failed`, and the
 //!   connection stays usable. A new variant of `RaftAnswer` may only answer a new call.
 
+mod append_answer;
 mod forms;
 #[cfg(test)]
 mod tests;
+mod vote_call;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -19,9 +21,12 @@ use tollgate_wire::codec;
 use tollgate_wire::frame::Class;
 
 use crate::raft_types::{
-    AppendRequest, AppendResponse, SnapshotMeta, SnapshotResponse, TransferRequest,
-    TransferResponse, Vote, VoteRequest, VoteResponse, form,
+    AppendRequest, SnapshotMeta, SnapshotResponse, TransferRequest, TransferResponse, Vote,
+    VoteResponse, form,
 };
+
+pub(crate) use append_answer::{AppendAnswer, AppendRange};
+pub(crate) use vote_call::VoteCall;
 
 /// Largest of all payloads in which a call or an answer travels.
 const BUDGET: usize = codec::budget(Class::Append.payload_max());
@@ -30,8 +35,8 @@ const BUDGET: usize = codec::budget(Class::Append.payload_max());
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RaftCall {
     Append(#[serde(with = "form")] AppendRequest),
-    Vote(#[serde(with = "form")] VoteRequest),
-    PreVote(#[serde(with = "form")] VoteRequest),
+    Vote(VoteCall),
+    PreVote(VoteCall),
     TransferLeader(#[serde(with = "form")] TransferRequest),
     /// To the leader: prove that you lead, now. The bytes are for its
     /// [`OnConfirm`](crate::raft::consensus::OnConfirm).
@@ -43,7 +48,7 @@ pub(crate) enum RaftCall {
 /// What a node answers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RaftAnswer {
-    Append(#[serde(with = "form")] AppendResponse),
+    Append(AppendAnswer),
     Vote(#[serde(with = "form")] VoteResponse),
     TransferLeader(#[serde(with = "form")] TransferResponse),
     /// The read index, and what the leader's hook said.

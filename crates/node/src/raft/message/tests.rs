@@ -48,12 +48,13 @@ fn calls_keep_their_bytes() {
         &RaftCall::Append(append),
         "00 03010201 010209 03 030a00 030b01020708 030c02010101020103613a310203623a32 010208",
     );
-    let mut request = VoteRequest::new(candidate(), Some(log_id()));
-    golden(
-        &RaftCall::PreVote(request.clone()),
-        "02 04010100 0103fbe803 00",
-    );
-    request.leadership_transfer = true;
+    let mut request = VoteCall {
+        vote: candidate(),
+        last: Some(log_id()),
+        is_transfer: false,
+    };
+    golden(&RaftCall::PreVote(request), "02 04010100 0103fbe803 00");
+    request.is_transfer = true;
     golden(&RaftCall::Vote(request), "01 04010100 0103fbe803 01");
     golden(
         &RaftCall::TransferLeader(TransferRequest::new(leader(), 5, Some(log_id()))),
@@ -65,14 +66,14 @@ fn calls_keep_their_bytes() {
 
 #[test]
 fn answers_keep_their_bytes() {
-    golden(&RaftAnswer::Append(AppendResponse::Success), "00 00");
+    golden(&RaftAnswer::Append(AppendAnswer::Appended), "00 00");
     golden(
-        &RaftAnswer::Append(AppendResponse::PartialSuccess(Some(log_id()))),
+        &RaftAnswer::Append(AppendAnswer::AppendedUpTo(Some(log_id()))),
         "00 01 0103fbe803",
     );
-    golden(&RaftAnswer::Append(AppendResponse::Conflict), "00 02");
+    golden(&RaftAnswer::Append(AppendAnswer::Conflict), "00 02");
     golden(
-        &RaftAnswer::Append(AppendResponse::HigherVote(candidate())),
+        &RaftAnswer::Append(AppendAnswer::HigherVote(candidate())),
         "00 03 04010100",
     );
     golden(
