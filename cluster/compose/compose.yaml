@@ -5,7 +5,7 @@
 name: tollgate
 
 x-common: &common
-  image: tollgate:0.3.0
+  image: tollgate:0.4.0
   pull_policy: never
   restart: unless-stopped
   read_only: true
