@@ -323,6 +323,25 @@ tests:
               runbook: docs/operations/alerts.md#tollgatealarm
       - {eval_time: 25m, alertname: TollgateAlarm, exp_alerts: []}
 
+  # It names the budget, and ends when there is room again.
+  - name: TollgateSubjectMemoryHigh
+    interval: 1m
+    input_series:
+      - series: 'tollgate_subject_memory_used_percent{instance="n1", budget="rates"}'
+        values: 79x4 80x4 30x4
+      - series: 'tollgate_subject_memory_used_percent{instance="n1", budget="quotas"}'
+        values: 5x14
+    alert_rule_test:
+      - {eval_time: 4m, alertname: TollgateSubjectMemoryHigh, exp_alerts: []}
+      - eval_time: 7m
+        alertname: TollgateSubjectMemoryHigh
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: n1, budget: rates}
+            exp_annotations:
+              summary: Node n1 will soon have no room for the rates of new users and addresses.
+              runbook: docs/operations/alerts.md#tollgatesubjectmemoryhigh
+      - {eval_time: 11m, alertname: TollgateSubjectMemoryHigh, exp_alerts: []}
+
   # It ends with a write-off.
   - name: TollgateUnitsLost
     interval: 1m

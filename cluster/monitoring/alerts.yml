@@ -88,6 +88,14 @@ groups:
           summary: "Node {{ $labels.instance }} has raised the alarm {{ $labels.kind }}."
           runbook: docs/operations/alerts.md#tollgatealarm
 
+      - alert: TollgateSubjectMemoryHigh
+        expr: tollgate_subject_memory_used_percent >= 80
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} will soon have no room for the {{ $labels.budget }} of new users and addresses."
+          runbook: docs/operations/alerts.md#tollgatesubjectmemoryhigh
+
       - alert: TollgateUnitsLost
         expr: max by (tollgate_cluster) (tollgate_lost_units) > 0
         for: 1h

@@ -114,6 +114,8 @@ faults! {
     window_forgotten_before_its_use_is_reported,
     /// An edge opens the accounts of its next window and asks for no units.
     next_window_opened_without_units,
+    /// An issuer that opens a subject's forgotten book again takes all that it had acquired for new units.
+    forgotten_book_resumed_at_zero,
     /// An issuer keeps its books of windows that are over.
     books_of_windows_that_are_over_kept,
     /// An issuer resumes a released slot with the pools that it had already returned.
@@ -202,6 +204,10 @@ faults! {
     unused_units_come_back_twice,
     /// An edge acknowledges a smaller share of permits while more are still in use.
     permits_acknowledged_in_use,
+    /// A subject that turns quiet is forgotten together with its shares, so that its bucket is full again.
+    quiet_subject_forgotten,
+    /// The buckets of quiet subjects are left out of a handover.
+    quiet_subjects_not_handed_over,
     /// A node reads its clock before it waits for a frame, and counts from there.
     clock_read_before_the_frame,
     /// A leader that lost its quorum keeps confirming.

@@ -279,7 +279,7 @@ impl SimulatedEdge {
     /// Finds a request's caller in the cache, without charging anything or asking the driver.
     #[must_use]
     pub fn identify(&self, request: &Request<'_>) -> Decision {
-        self.with(|edge| edge.identify(request))
+        self.with(|edge| edge.identify(request, None))
     }
 }
 

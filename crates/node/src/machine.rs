@@ -47,7 +47,7 @@ pub struct AlarmCounts {
 }
 
 /// The alarms' names in metrics, in the order of [`kind`].
-pub const ALARM_KINDS: [&str; 8] = [
+pub const ALARM_KINDS: [&str; 9] = [
     "returned_beyond_out",
     "excess",
     "suspense",
@@ -56,10 +56,13 @@ pub const ALARM_KINDS: [&str; 8] = [
     "clock",
     "late",
     "crowded",
+    "subject_memory",
 ];
 
 /// Raised by [`crate::cluster::coordinator`] and [`crate::cluster::confirm`], not by the ledger.
 const CLOCK: usize = 5;
+/// Raised by the issuer's task.
+const SUBJECT_MEMORY: usize = 8;
 
 fn kind(alarm: &Alarm) -> usize {
     match alarm {
@@ -84,6 +87,11 @@ impl AlarmCounts {
     fn note(&self, alarm: &Alarm) {
         self.counts[kind(alarm)].fetch_add(1, Ordering::Relaxed);
         tracing::warn!(?alarm, "the ledger raised an alarm");
+    }
+
+    /// Counts the alarm that a budget of memory for subjects is nearly full.
+    pub(crate) fn note_subject_memory(&self) {
+        self.counts[SUBJECT_MEMORY].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a clock alarm: a voter's wall clock deviates from the majority's, no majority of

@@ -6,7 +6,7 @@
 
 use super::calendar::Turn;
 use super::scenario::{LimitSpec, PLANS, Scenario};
-use super::shares::Limits;
+use super::shares::{Limits, Owner};
 use super::terms::{Path, USERS};
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -99,19 +99,26 @@ pub(super) fn quota_named(name: &str, user: usize) -> Option<usize> {
 /// The customer and the quota that an account counts.
 pub(super) fn quota_in(account: &AccountId) -> Option<(usize, usize)> {
     let parts = account.parts();
-    let user = match parts.subject {
-        Subject::User(user) => USER_NAMES.iter().position(|name| *name == user)?,
-        _ => 0,
-    };
     let customer = parts.customer.strip_prefix('c')?.parse().ok()?;
-    Some((customer, quota_named(parts.limit, user)?))
+    Some((customer, quota_named(parts.limit, user_in(&parts)?)?))
 }
 
-/// The customer whose rate or permits an account counts, and `true` for the rate.
-pub(super) fn divided_in(account: &AccountId) -> Option<(usize, bool)> {
+/// Whose rate or permits an account counts, and `true` for the rate.
+pub(super) fn divided_in(account: &AccountId) -> Option<(Owner, bool)> {
     let parts = account.parts();
-    let customer = parts.customer.strip_prefix('c')?.parse().ok()?;
-    matches!(parts.limit, "rate" | "permits").then(|| (customer, parts.limit == "rate"))
+    let owner = (
+        parts.customer.strip_prefix('c')?.parse().ok()?,
+        user_in(&parts)?,
+    );
+    matches!(parts.limit, "rate" | "permits").then(|| (owner, parts.limit == "rate"))
+}
+
+/// The number of an account's user, or 0 if it has none.
+fn user_in(parts: &AccountParts<'_>) -> Option<usize> {
+    match parts.subject {
+        Subject::User(user) => USER_NAMES.iter().position(|name| *name == user),
+        _ => Some(0),
+    }
 }
 
 /// Whose it is stands before the hyphen.
@@ -194,7 +201,8 @@ fn plan(number: usize, scenario: &Scenario) -> Item {
         add(quota(at, spec), of_limit);
     }
     let shares = scenario.shares.limits.get(number).copied();
-    divided(number, shares.unwrap_or_default()).for_each(|it| add(it, LimitTerms::default()));
+    divided(number, shares.unwrap_or_default(), scenario.shares.per_user)
+        .for_each(|it| add(it, LimitTerms::default()));
     if specs[0].overage == Overage::Throttle {
         let (rate, burst) = (Rate::per_hour_at_most(3 * 3600), 10);
         let throttle = Limit {
@@ -247,7 +255,7 @@ fn route(path: Path) -> Item {
 }
 
 /// The limits of a customer whose units come back. They stand behind its quotas.
-fn divided(number: usize, limits: Limits) -> impl Iterator<Item = Limit> {
+fn divided(number: usize, limits: Limits, per_user: bool) -> impl Iterator<Item = Limit> {
     let rate = Allowance::Rate(Pace {
         rate: Rate::per_hour_at_most(limits.rate),
         burst: limits.burst,
@@ -263,7 +271,11 @@ fn divided(number: usize, limits: Limits) -> impl Iterator<Item = Limit> {
     let limit = move |(at, (id, allowance, _)): (usize, (&str, Allowance, Units))| Limit {
         name: name(id),
         meter: name(METERS[METERS.len() - 2 + at]),
-        per: per(number, at),
+        per: if per_user && id == "rate" {
+            Per::User
+        } else {
+            per(number, at)
+        },
         allowance,
         on_unavailable: OnUnavailable::Deny,
     };

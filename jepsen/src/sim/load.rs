@@ -11,6 +11,12 @@ use super::world::{Event, World};
 const RESERVES_PER_MILLE: u64 = 300;
 /// How often a check of the load does not wait.
 const HURRIED_PER_MILLE: u64 = 100;
+/// Where rates count per user, the first user comes for a part of each cycle. The rest is long enough for it
+/// to turn quiet.
+const CYCLE_MS: u64 = 9000;
+const BURST_MS: u64 = 2000;
+/// The only user whose checks may not wait there, because that keeps a user busy for a minute.
+const HURRIED_USER: usize = 1;
 
 /// What a request costs on each of the [`METERS`].
 pub(super) type Costs = [u64; METERS.len()];
@@ -79,7 +85,13 @@ impl World {
             } else {
                 LIMITED_USERS
             });
+            if scenario.shares.per_user && self.now % CYCLE_MS < BURST_MS {
+                check.user = 0;
+            } else if scenario.shares.per_user {
+                check.user = check.user.max(1);
+            }
         }
+        let may_hurry = !scenario.shares.per_user || check.user == HURRIED_USER;
         if scenario.debt && work.chance(100) {
             (check.purpose, check.cost) = (Purpose::Record, work.between(1, 5));
         } else {
@@ -88,7 +100,7 @@ impl World {
             }
             if scenario.reserves && !terms.has_shadow && work.chance(RESERVES_PER_MILLE) {
                 check.purpose = Purpose::Reserve;
-            } else if !check.wants.permit && work.chance(HURRIED_PER_MILLE) {
+            } else if !check.wants.permit && may_hurry && work.chance(HURRIED_PER_MILLE) {
                 check.purpose = Purpose::Hurried;
             }
             if scenario.has_routes {

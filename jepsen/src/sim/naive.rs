@@ -194,6 +194,7 @@ impl Naive {
                 Command::NamePepper(_)
                 | Command::Attendance(_)
                 | Command::HandOver(_)
+                | Command::HandOverSubjects(_)
                 | Command::ManyNetworks(_)
                 | Command::Delivery(_)
                 | Command::SetClusterId(_) => None,

@@ -566,6 +566,10 @@ impl World {
                 self.propose(number, Asker::Nobody, command);
                 continue;
             }
+            if let Some(no_room) = node.issuer.as_mut().and_then(Issuer::poll_no_room) {
+                self.tell_no_room(number, no_room);
+                continue;
+            }
             let Some(output) = node.issuer.as_mut().and_then(Issuer::poll) else {
                 return;
             };

@@ -78,7 +78,8 @@ impl World {
             }
         };
         if !matches!(holds, Holds::Reservation(_)) {
-            self.watch.pass(passed_at, check.customer, check.wants.rate);
+            let owner = self.scenario.shares.owner(check);
+            self.watch.pass(passed_at, owner, check.wants.rate);
         }
         if matches!(holds, Holds::Nothing) {
             return;
@@ -162,7 +163,7 @@ impl World {
         );
         (self.watch).pass(
             request.passed_at,
-            check.customer,
+            self.scenario.shares.owner(check),
             check.wants.rate.min(used),
         );
         let [held, used] = [check.cost, used].map(|cost| check.charges(&self.scenario, cost));

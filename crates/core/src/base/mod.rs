@@ -2,6 +2,7 @@
 
 pub mod digest;
 pub mod duration;
+pub mod frequent;
 pub mod hex;
 pub mod ids;
 pub(crate) mod number;

@@ -140,6 +140,10 @@ impl Ledger {
                 self.hand_over(c);
                 Reply::Noted
             }
+            Command::HandOverSubjects(c) => {
+                self.hand_over_subjects(c);
+                Reply::Noted
+            }
             Command::SetClusterId(c) => {
                 self.set_cluster_id(c.id);
                 Reply::Noted

@@ -350,6 +350,12 @@ checked_text! {
 }
 
 impl AccountId {
+    /// An id that was put together from valid parts, and is not checked again.
+    pub(super) fn from_valid(text: &str) -> Self {
+        debug_assert_eq!(check_account(text), Ok(()));
+        Self(Arc::from(text))
+    }
+
     /// Puts a name together from its parts.
     ///
     /// # Errors

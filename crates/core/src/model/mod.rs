@@ -18,6 +18,7 @@ pub mod routes;
 pub mod schedule;
 pub mod share;
 pub mod subject;
+pub mod subject_memory;
 pub mod tariff;
 pub mod terms;
 pub mod timeline;

@@ -190,6 +190,20 @@ impl Bucket {
         bucket
     }
 
+    /// Puts a bucket together again from its limits and its [`Bucket::contents`].
+    pub(crate) fn holding((level, at): (u64, Mono), refill: Rate, cap: Units) -> Self {
+        Self {
+            level,
+            at,
+            ..Self::empty(at, refill, cap)
+        }
+    }
+
+    /// The level in parts of a unit, and the time up to which it includes the refill.
+    pub(crate) fn contents(&self) -> (u64, Mono) {
+        (self.level, self.at)
+    }
+
     /// The refill rate.
     #[must_use]
     pub fn refill(&self) -> Rate {

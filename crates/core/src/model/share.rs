@@ -34,6 +34,12 @@ pub const BEAT_MS: u64 = 1000;
 /// the ten minutes after which a node of release 0.2.0 takes the share back by itself.
 pub(crate) const SHARE_IDLE_MS: u64 = 610_000;
 
+/// A user or an address keeps its share for this long after it was last busy.
+pub const SUBJECT_IDLE_MS: u64 = 5000;
+
+/// The same for one whose checks cannot wait for the issuer, counted from its last check.
+pub const HURRIED_SUBJECT_IDLE_MS: u64 = 60_000;
+
 /// The most lines of all kinds in one message about shares, in either direction. It is enough for
 /// the random changes in one tick among 3,334 rates, which is what an edge with 10,000 rates has
 /// from one issuer. With the longest names, these lines fill three quarters of a frame.

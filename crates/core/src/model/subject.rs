@@ -13,6 +13,7 @@ use crate::base::hex;
 use crate::model::account::{AccountId, Name, Per, UNNAMED, network};
 use crate::model::principal::{Principal, PrincipalLimit};
 use core::net::IpAddr;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
@@ -51,6 +52,12 @@ pub fn listed_user(text: &str) -> Option<Name> {
         false => user(text),
     }
 }
+
+/// Stands for a subject among those of one limit: the first 64 bits of the SHA-256 of its field in the
+/// account id. Nobody can choose a name with the hash of another subject. Two subjects that have the same
+/// by chance share a bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SubjectHash(pub u64);
 
 /// Whom a check names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -126,14 +133,41 @@ impl AccountId {
         }
     }
 
+    /// The customer that the account belongs to.
+    #[must_use]
+    pub fn customer(&self) -> &str {
+        self.as_str().split('/').nth(1).unwrap_or_default()
+    }
+
+    /// The hash of the account's subject.
+    #[must_use]
+    pub fn subject_hash(&self) -> SubjectHash {
+        let subject = self.as_str().split('/').nth(3).unwrap_or_default();
+        let digest: [u8; 32] = Sha256::digest(subject.as_bytes()).into();
+        SubjectHash(u64::from_le_bytes(
+            digest.first_chunk().copied().unwrap_or_default(),
+        ))
+    }
+
+    /// The same account for another subject, whose `value` must be valid for its `kind`.
     fn with_subject(&self, kind: &str, value: &str) -> Self {
         let mut fields = self.as_str().splitn(5, '/');
-        let owner = [fields.next(), fields.next(), fields.next()].map(Option::unwrap_or_default);
-        let rest = fields.nth(1).unwrap_or_default();
-        match Self::parse(&format!("{}/{kind}={value}/{rest}", owner.join("/"))) {
-            Ok(account) => account,
-            Err(error) => unreachable!("only the subject is another one: {error}"),
-        }
+        let [environment, customer, license, _, rest] =
+            std::array::from_fn(|_| fields.next().unwrap_or_default());
+        let text = [
+            environment,
+            "/",
+            customer,
+            "/",
+            license,
+            "/",
+            kind,
+            "=",
+            value,
+            "/",
+            rest,
+        ];
+        Self::from_valid(&text.concat())
     }
 }
 

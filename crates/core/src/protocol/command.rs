@@ -10,6 +10,7 @@ use crate::base::tagged::Tagged;
 use crate::base::time::LedgerTime;
 use crate::model::account::{AccountId, Environment, Name};
 use crate::model::catalog::PepperId;
+use crate::model::subject::SubjectHash;
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::cluster_info::ClusterId;
 use crate::protocol::delivery::DeliveryReport;
@@ -75,6 +76,9 @@ pub enum Command {
     DirectReport(Box<Tagged<DirectPosting>>),
     /// Like [`Self::Admin`], for a catalog file that a dry run has compared. This needs cluster version 4.
     GuardedAdmin(Box<AdminCommand>, Tagged<FileGuard>),
+    /// A further part of a [`Self::HandOver`], with the buckets of quiet subjects. This needs cluster
+    /// version 5.
+    HandOverSubjects(Box<SubjectBuckets>),
 }
 
 /// See [`Command::ManyNetworks`].
@@ -118,6 +122,32 @@ pub struct BucketLine {
     pub parts: u64,
     /// For how many milliseconds the account must be remembered, which is until its bucket would be
     /// full under this and all earlier limits.
+    pub kept_ms: u64,
+}
+
+/// Buckets of the quiet subjects of one rate. They are one of the parts that [`Buckets::part`] counts.
+///
+/// This is not tagged, because a handover can have millions of lines, and it is never stored outside the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubjectBuckets {
+    /// The common account of the rate.
+    pub rate: AccountId,
+    /// The epoch that is over; only the next one may use this.
+    pub epoch: Epoch,
+    /// The index of this part, and the number of all parts of the slot.
+    pub part: (u16, u16),
+    /// The buckets that were not full.
+    pub lines: Vec<SubjectLine>,
+}
+
+/// One bucket of [`SubjectBuckets`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubjectLine {
+    /// The hash of the user, the address or the attribute's value.
+    pub subject: SubjectHash,
+    /// See [`BucketLine::parts`].
+    pub parts: u64,
+    /// See [`BucketLine::kept_ms`].
     pub kept_ms: u64,
 }
 

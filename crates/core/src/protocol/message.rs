@@ -503,6 +503,18 @@ pub enum NodeMessage {
     /// Answer to `Resolve` from the caller's issuer, with all that a first check needs. It needs
     /// protocol 4.
     ResolveWithShares(ResolveAnswer, Box<FirstShares>),
+    /// See [`NoRoom`]. It travels on the Lease stream, and needs protocol 5.
+    NoRoom(Tagged<NoRoom>),
+}
+
+/// Tells an edge that the issuer's memory for subjects is full, so that it cannot decide the checks of
+/// these new accounts. An older edge is only told to ask again, until its checks time out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoRoom {
+    /// The boot that has asked.
+    pub boot: Boot,
+    /// The accounts, which can be of rates, permits and quotas.
+    pub accounts: Vec<AccountId>,
 }
 
 /// Some of the catalog's routes. A node sends all of them, in consecutive messages on the Control

@@ -19,6 +19,7 @@ pub mod item;
 pub mod losses;
 pub mod message;
 pub mod needs;
+pub(crate) mod no_room;
 pub mod portal;
 pub mod relay;
 pub mod report_date;

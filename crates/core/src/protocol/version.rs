@@ -15,9 +15,13 @@ pub const CLUSTER_VERSION_3: u32 = 3;
 /// are kept for each person, and backups are audited.
 pub const CLUSTER_VERSION_4: u32 = 4;
 
+/// The cluster version of release 0.4.0. The buckets of quiet subjects are handed over by their hashes,
+/// and a license can have millions of subjects in one window of a quota.
+pub const CLUSTER_VERSION_5: u32 = 5;
+
 /// The newest cluster version that this build supports. A cluster version says which commands the
 /// log may contain and what they mean.
-pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_4;
+pub const CLUSTER_VERSION: u32 = CLUSTER_VERSION_5;
 
 /// The oldest edge protocol that a node of this build serves.
 pub const EDGE_PROTOCOL_FIRST: u16 = 1;
@@ -31,8 +35,11 @@ pub const EDGE_PROTOCOL_3: u16 = 3;
 /// The edge protocol of release 0.3.0. Nodes pass calls on between edges, and take direct reports.
 pub const EDGE_PROTOCOL_4: u16 = 4;
 
+/// The edge protocol of release 0.4.0. An issuer says when it has no room for a new subject.
+pub const EDGE_PROTOCOL_5: u16 = 5;
+
 /// The newest edge protocol that this build speaks.
-pub const EDGE_PROTOCOL: u16 = EDGE_PROTOCOL_4;
+pub const EDGE_PROTOCOL: u16 = EDGE_PROTOCOL_5;
 
 /// The lowest and the highest edge protocol of this build, as a `Hello` states them.
 pub const EDGE_PROTOCOLS: (u16, u16) = (EDGE_PROTOCOL_FIRST, EDGE_PROTOCOL);

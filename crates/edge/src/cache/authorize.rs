@@ -6,8 +6,10 @@
 use super::map::Pinned;
 use super::reservations::ReservationId;
 use super::seats::SeatView;
-use super::{MissKind, Operation, PrincipalCache};
+use super::{Attempt, MissKind, Operation, PrincipalCache};
 use crate::api::{Identity, Reason, Request};
+use crate::principal::credential::Hash;
+use crate::principal::subject::Visitor;
 use crate::principal::{CachedPrincipal, Caller, Charge, credential};
 use arc_swap::Guard;
 use std::sync::Arc;
@@ -106,7 +108,9 @@ impl PrincipalCache {
         found: &mut Found<'p>,
         (now, trusts_callers): (Mono, bool),
         request: &Request<'p>,
-        operation: Operation,
+        Attempt {
+            operation, visitor, ..
+        }: Attempt<'p>,
     ) -> Result<&'p Arc<CachedPrincipal>, Stop> {
         found.identity = request.identity();
         if !self.open.load(Ordering::SeqCst) {
@@ -132,7 +136,7 @@ impl PrincipalCache {
             return Err(Stop::Miss(MissKind::NotReady));
         }
         // A wrong credential is reported first, so that strangers learn nothing about the routes.
-        let principal = self.lookup(&mut pins.caller, now, request);
+        let principal = self.lookup(&mut pins.caller, now, request, visitor);
         let principal = *found.principal.insert(principal.map_err(Stop::Miss)?);
         if request.refuses_test_keys && principal.caller.environment == Environment::Test {
             principal.note_use();
@@ -180,6 +184,7 @@ impl PrincipalCache {
         pins: &'p mut CallerPins,
         now: Mono,
         request: &Request<'_>,
+        visitor: Option<&'p Visitor>,
     ) -> Result<&'p Arc<CachedPrincipal>, MissKind> {
         let mut hash = self.hash_of_caller(request);
         let pinned = pins.credential.insert(self.principals.pin(hash));
@@ -188,9 +193,12 @@ impl PrincipalCache {
         if !keys.is_none()
             && let Some(subject) = self.hash_keys.subject_hash(hash.bits(), keys, request)
         {
-            hash = subject;
-            let pinned = pins.subject.insert(self.principals.pin(hash));
-            principal = pinned.get().ok_or(MissKind::Subject(hash))?;
+            let pinned = pins.subject.insert(self.principals.pin(subject));
+            let Some(cached) = pinned.get() else {
+                let visitor = self.admit_visitor(now, (hash, principal), visitor);
+                return visitor.ok_or(MissKind::Subject(subject));
+            };
+            (hash, principal) = (subject, cached);
         }
         self.touched.mark(hash);
         // The prepared window may have ended too, if the machine was suspended.
@@ -201,6 +209,24 @@ impl PrincipalCache {
         Ok(principal)
     }
 
+    /// The principal of a visitor, unless its credential's has been replaced or its windows have ended.
+    #[cold]
+    fn admit_visitor<'p>(
+        &self,
+        now: Mono,
+        (hash, host): (Hash, &Arc<CachedPrincipal>),
+        visitor: Option<&'p Visitor>,
+    ) -> Option<&'p Arc<CachedPrincipal>> {
+        let visitor = visitor.filter(|it| Arc::ptr_eq(&it.host, host))?;
+        self.touched.mark(hash);
+        (self.ledger_time(now) < host.ends_at).then_some(&visitor.principal)
+    }
+
+    /// The principal that the cache has under a hash.
+    pub(crate) fn principal(&self, hash: Hash) -> Option<Arc<CachedPrincipal>> {
+        self.principals.pin(hash).get().cloned()
+    }
+
     /// The principal of a request, however stale the cache is. It is `None` once the edge has stopped.
     pub(crate) fn principal_of(
         &self,
@@ -208,7 +234,7 @@ impl PrincipalCache {
         request: &Request<'_>,
     ) -> Option<Arc<CachedPrincipal>> {
         let mut pins = CallerPins::default();
-        let principal = self.lookup(&mut pins, now, request).ok()?;
+        let principal = self.lookup(&mut pins, now, request, None).ok()?;
         self.open.load(Ordering::SeqCst).then(|| principal.clone())
     }
 

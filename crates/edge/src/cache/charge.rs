@@ -37,7 +37,8 @@ impl ShadowCounts {
     }
 }
 
-/// The shadow limits that a charge went around.
+/// The limits that a charge went around: shadow limits, and those that fail open while their issuer has
+/// no room for the subject.
 #[derive(Clone, Copy)]
 struct Bypassed {
     waived: LimitMask,
@@ -54,7 +55,7 @@ impl PrincipalCache {
         principal: &Arc<CachedPrincipal>,
         found: &mut Found<'_>,
         request: &Request<'_>,
-        attempt: Attempt,
+        attempt: Attempt<'_>,
     ) -> (AttemptResult, Acquired) {
         let (limits, plan) = (&principal.limits, principal.limits.plan());
         let stage = attempt.operation.stage(found);
@@ -104,7 +105,7 @@ impl PrincipalCache {
         };
         let reserved_at = (policy == ChargePolicy::Reserve).then(clock::now);
         let mut taken = charge.without(skipped.union(granted).union(bypassed.waived));
-        // Usage that goes around a shadow limit is metered by `note_shadow`.
+        // Usage that goes around a shadow limit is metered by `note_bypassed`.
         let taking = |waived: LimitMask| match policy {
             ChargePolicy::Take if !waived.is_empty() => ChargePolicy::Force {
                 waived: LimitMask::NONE,
@@ -113,9 +114,11 @@ impl PrincipalCache {
         };
         while let Err(shortfall) = limits.charge(&taken, taking(bypassed.waived)) {
             match self.refuse((now, stale_ms), principal, &taken, attempt, shortfall) {
-                Ok(shadow) => {
-                    bypassed.waived.add(shadow);
-                    bypassed.refusing.add(shadow);
+                Ok(limit) => {
+                    bypassed.waived.add(limit);
+                    if !limits.lacks_room(limit, now) {
+                        bypassed.refusing.add(limit);
+                    }
                     taken = taken.without(bypassed.waived);
                 }
                 Err(answer) => {
@@ -133,7 +136,7 @@ impl PrincipalCache {
             bypassed.refusing = bypassed
                 .refusing
                 .union(attempt.shadowed.map(usize::from).into_iter().collect());
-            self.note_shadow(&mut answer, principal, charge, policy, bypassed);
+            self.note_bypassed(&mut answer, principal, charge, policy, bypassed);
         }
         if !plan.overage.is_empty()
             && let Some(quota) = limits.overage(&taken, attempt.operation != Operation::Peek)
@@ -168,18 +171,26 @@ impl PrincipalCache {
         (answer, acquired)
     }
 
-    /// Turns a shortfall into a refusal or a miss. If a shadow limit refuses, this returns its index
-    /// instead, and the request continues without that limit.
+    /// Turns a shortfall into a refusal or a miss. If the request continues without the limit, this
+    /// returns its index instead.
     #[cold]
     fn refuse(
         &self,
         (now, stale_ms): (Mono, Option<u64>),
         principal: &CachedPrincipal,
         charge: &Charge,
-        attempt: Attempt,
+        attempt: Attempt<'_>,
         shortfall: Shortfall,
     ) -> Result<usize, AttemptResult> {
         principal.note_use();
+        let (Shortfall::Quota(limit) | Shortfall::Share(limit, _)) = shortfall;
+        if principal.limits.lacks_room(limit, now) {
+            let retry = Some(UNAVAILABLE_RETRY_MS);
+            return match principal.limits.plan().waived_offline.has(limit) {
+                true => Ok(limit),
+                false => Err(self.final_answer(stale_ms, Reason::Unavailable, retry)),
+            };
+        }
         let answer = self.explain(now, stale_ms, principal, charge, attempt, shortfall);
         let shadow = principal.limits.plan().shadow.intersection(charge.limits);
         match answer.outcome.refused_by.map(usize::from) {
@@ -188,9 +199,9 @@ impl PrincipalCache {
         }
     }
 
-    /// Counts an admitted request against the shadow limits that it went around.
+    /// Counts an admitted request against the limits that it went around.
     #[cold]
-    fn note_shadow(
+    fn note_bypassed(
         &self,
         answer: &mut AttemptResult,
         principal: &CachedPrincipal,
@@ -200,7 +211,9 @@ impl PrincipalCache {
     ) {
         let plan = principal.limits.plan();
         let refusing = refusing.intersection(plan.shadow);
-        if let Some(limit) = refusing.indexes().next() {
+        if !waived.without(plan.shadow).is_empty() {
+            answer.outcome.reason = Reason::Emergency;
+        } else if let Some(limit) = refusing.indexes().next() {
             answer.outcome.reason = Reason::Shadow;
             *answer = answer.by(limit);
         }

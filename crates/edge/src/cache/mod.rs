@@ -25,6 +25,7 @@ pub(crate) use authorize::Found;
 use crate::api::{Identity, Outcome, Reason, Request};
 use crate::base::{clock, planted};
 use crate::principal::credential::{self, Hash, HashKeys};
+use crate::principal::subject::Visitor;
 use crate::principal::{CachedPrincipal, LimitMask, Permits};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use authorize::{Pins, Stop};
@@ -94,9 +95,11 @@ pub(crate) enum Operation {
 }
 
 /// One try at an operation. A request that waits makes several.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Attempt {
+#[derive(Clone, Copy)]
+pub(crate) struct Attempt<'v> {
     pub(crate) operation: Operation,
+    /// The principal of the request's subject, if that is not in the cache.
+    pub(crate) visitor: Option<&'v Visitor>,
     /// The rates whose issuers have granted this request its units. They are not charged here.
     pub(crate) granted: LimitMask,
     /// The limits on which an earlier attempt has already counted this request as demand.
@@ -107,15 +110,21 @@ pub(crate) struct Attempt {
     pub(crate) shadowed: Option<u8>,
 }
 
-impl Attempt {
+impl Attempt<'_> {
     pub(crate) fn first(operation: Operation) -> Self {
         Self {
             operation,
+            visitor: None,
             granted: LimitMask::NONE,
             demanded: LimitMask::NONE,
             waived: LimitMask::NONE,
             shadowed: None,
         }
+    }
+
+    /// The same attempt for a subject that may be a visitor.
+    pub(crate) fn by(self, visitor: Option<&Visitor>) -> Attempt<'_> {
+        Attempt { visitor, ..self }
     }
 }
 
@@ -256,7 +265,7 @@ impl PrincipalCache {
         &self,
         now: Mono,
         request: &Request<'_>,
-        attempt: Attempt,
+        attempt: Attempt<'_>,
         with: impl FnOnce(AttemptResult, &Found<'_>, Acquired) -> R,
     ) -> R {
         let entered = self.counts.enter();
@@ -265,7 +274,7 @@ impl PrincipalCache {
         let mut pins = Pins::default();
         let mut found = Found::default();
         let operation = attempt.operation;
-        let authorized = self.authorize(&mut pins, &mut found, (now, is_fresh), request, operation);
+        let authorized = self.authorize(&mut pins, &mut found, (now, is_fresh), request, attempt);
         let (answer, acquired) = match authorized {
             Ok(principal) => self.charge((now, stale_ms), principal, &mut found, request, attempt),
             Err(stop) => (self.stopped(stale_ms, request, stop), Acquired::Nothing),
@@ -573,7 +582,7 @@ mod tests {
             cache.decide_offline(
                 Mono(20),
                 &Request::new("k1"),
-                Operation::Check,
+                Attempt::first(Operation::Check),
                 Reason::Emergency,
                 |_, _| (),
             )

@@ -2,7 +2,7 @@
 //! `on_unavailable`, and usage that has happened already.
 
 use super::authorize::{CallerPins, Pins, Stop};
-use super::{Found, MissKind, Operation, PrincipalCache};
+use super::{Attempt, Found, MissKind, Operation, PrincipalCache};
 use crate::api::{Reason, Request};
 use crate::base::clock;
 use crate::principal::credential::Hash;
@@ -26,17 +26,17 @@ impl PrincipalCache {
         &self,
         now: Mono,
         request: &Request<'_>,
-        operation: Operation,
+        attempt: Attempt<'_>,
         reason: Reason,
         with: impl FnOnce(Reason, &Found<'_>) -> R,
     ) -> Option<R> {
-        let entered = self.counts.enter();
+        let (entered, operation) = (self.counts.enter(), attempt.operation);
         if matches!(operation, Operation::Reserve(_)) {
             return None;
         }
         let mut pins = Pins::default();
         let mut found = Found::default();
-        let authorized = self.authorize(&mut pins, &mut found, (now, true), request, operation);
+        let authorized = self.authorize(&mut pins, &mut found, (now, true), request, attempt);
         let principal = found.principal?;
         let (limits, plan) = (&principal.limits, principal.limits.plan());
         let waived = match operation {
@@ -164,12 +164,18 @@ impl PrincipalCache {
     /// The hash under which the request's user or address needs a principal before
     /// [`PrincipalCache::decide_offline`] can admit it. `None` if adding one would not help.
     #[cold]
-    pub(crate) fn missing_subject(&self, now: Mono, request: &Request<'_>) -> Option<Hash> {
+    pub(crate) fn missing_subject(
+        &self,
+        now: Mono,
+        request: &Request<'_>,
+        operation: Operation,
+    ) -> Option<Hash> {
         let mut pins = CallerPins::default();
-        let Err(MissKind::Subject(hash)) = self.lookup(&mut pins, now, request) else {
+        let Err(MissKind::Subject(hash)) = self.lookup(&mut pins, now, request, None) else {
             return None;
         };
         let plan = pins.credential.as_ref()?.get()?.limits.plan();
-        plan.continues_offline(self.is_ready(now)).then_some(hash)
+        (operation == Operation::Record || plan.continues_offline(self.is_ready(now)))
+            .then_some(hash)
     }
 }

@@ -18,7 +18,7 @@ impl PrincipalCache {
         stale_ms: Option<u64>,
         principal: &CachedPrincipal,
         charge: &Charge,
-        attempt: Attempt,
+        attempt: Attempt<'_>,
         shortfall: Shortfall,
     ) -> AttemptResult {
         let answer = match shortfall {
@@ -45,7 +45,7 @@ impl PrincipalCache {
         stale_ms: Option<u64>,
         principal: &CachedPrincipal,
         charge: &Charge,
-        attempt: Attempt,
+        attempt: Attempt<'_>,
         index: usize,
     ) -> AttemptResult {
         // A peek trusts an estimate that says the quota is spent, unless the limit fails open now.
@@ -67,7 +67,7 @@ impl PrincipalCache {
         stale_ms: Option<u64>,
         principal: &CachedPrincipal,
         charge: &Charge,
-        attempt: Attempt,
+        attempt: Attempt<'_>,
         index: usize,
         wait_ms: Option<u64>,
     ) -> AttemptResult {

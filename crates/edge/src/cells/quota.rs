@@ -3,8 +3,8 @@
 //! It caches the issuer's refusal, which a check reads only when the cell has too few units, and an
 //! estimate of what is left across all edges. The core's lessee decides how many units to request.
 
+use super::no_room::NoRoomMark;
 use crate::base::clock::LATE_MS;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use tollgate_core::base::ids::Units;
@@ -57,6 +57,7 @@ struct QuotaVerdict {
     /// The plan's quota and overage cap, by which the lessee bounds what the cell holds.
     included: AtomicU64,
     overage_cap: AtomicU64,
+    no_room: NoRoomMark,
 }
 
 /// A cached refusal by the issuer.
@@ -85,6 +86,7 @@ impl EdgeCell {
             claimed: AtomicU64::new(0),
             included: AtomicU64::new(0),
             overage_cap: AtomicU64::new(0),
+            no_room: NoRoomMark::default(),
         });
         Self { cell, word }
     }
@@ -93,6 +95,10 @@ impl EdgeCell {
     pub(crate) fn set_size(&self, included: Units, overage_cap: Units) {
         self.word.included.store(included, Ordering::Relaxed);
         self.word.overage_cap.store(overage_cap, Ordering::Relaxed);
+    }
+
+    pub(crate) fn no_room(&self) -> &NoRoomMark {
+        &self.word.no_room
     }
 
     /// The usage that has been passed to the reporter.
@@ -254,8 +260,9 @@ impl LesseeCell for EdgeCell {
         if let Err(overfull) = self.quota().deposit(units) {
             // Nothing is issued twice, because the units stay outstanding in the ledger.
             tracing::error!(%overfull, "granted units do not fit into the account's counter and were dropped");
-        } else {
+        } else if units > 0 {
             self.word.received.fetch_add(units, Ordering::Relaxed);
+            self.word.no_room.clear();
         }
     }
 

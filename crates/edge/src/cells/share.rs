@@ -8,6 +8,7 @@
 mod estimate;
 
 use super::balance::Balance;
+use super::no_room::NoRoomMark;
 use crate::base::clock;
 use estimate::Rest;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,6 +24,10 @@ use tollgate_counters::{Contacts, PLACES, PermitRef, Place, RateRef, RateShort};
 /// callers share the driver's queue, and one thread can refuse checks faster than the driver reads
 /// it.
 pub(crate) const LACK_NEWS_MS: u64 = 50;
+
+/// How long a rate that no caller refers to stays open because it was refused. A retry then asks that
+/// rate first, and takes nothing from the others.
+const REFUSAL_KEPT_MS: u64 = 60_000;
 
 pub(crate) const NS_PER_MS: u64 = 1_000_000;
 const CONTACT_TTL_NS: u64 = CONTACT_TTL_MS * NS_PER_MS;
@@ -172,6 +177,7 @@ struct ShareVerdict {
     is_shown: AtomicBool,
     /// The permits that were in use when the driver last looked.
     seen_in_use: AtomicU64,
+    no_room: NoRoomMark,
 }
 
 impl ShareCell {
@@ -195,6 +201,18 @@ impl ShareCell {
     /// True if this is the only reference to the cell.
     pub(crate) fn is_unshared(&self) -> bool {
         Arc::strong_count(&self.word) == 1
+    }
+
+    pub(crate) fn no_room(&self) -> &NoRoomMark {
+        &self.word.no_room
+    }
+
+    /// True if the issuer's last refusal still says something: it is recent, and the units have not come yet.
+    pub(crate) fn is_exhausted(&self, now: Mono) -> bool {
+        let until = Mono(self.word.refused_until.load(Ordering::Relaxed));
+        now < self
+            .issuer_has_at(Units::MAX)
+            .min(until.plus_ms(REFUSAL_KEPT_MS))
     }
 
     /// Counts the demand of a check that found too little.

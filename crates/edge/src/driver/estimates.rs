@@ -141,7 +141,7 @@ impl EstimateQuestions {
             if std::mem::take(&mut self.is_outdated) {
                 let quotas = leases.lessee().cells();
                 let quotas = quotas.filter(|(_, cell)| cell.is_shown() || cell.reserved() > 0);
-                let shares = rates.sharer().cells();
+                let shares = rates.sharer().shared_cells();
                 let shares = shares.filter(|(_, cell)| cell.is_shown() || cell.is_in_use());
                 self.shown = (quotas.map(|(account, _)| account.clone()))
                     .chain(shares.map(|(account, _)| account.clone()))

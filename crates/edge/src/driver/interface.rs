@@ -6,6 +6,7 @@ use super::journal::WriteStep;
 use super::seats::Seating;
 use crate::api::status::{Left, Status};
 use crate::principal::credential::{Hash, PresentedCredential};
+use crate::principal::subject::VisitorSlot;
 use crate::principal::{Caller, Wants};
 use futures_channel::oneshot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,7 +32,16 @@ pub(crate) enum DriverRequest {
         presented: PresentedCredential,
         wake: Option<Wake>,
     },
-    /// Add a principal for the user or address of a check.
+    /// Give a waiting check the principal of its user or address, in `slot` or through the cache.
+    Visit {
+        /// The hash of the subject.
+        hash: Hash,
+        /// The hash of the credential, and the user and address.
+        within: (Hash, Named),
+        slot: VisitorSlot,
+        wake: Wake,
+    },
+    /// Add a principal to the cache, for the user or address of a check that cannot wait for its issuer.
     Subject {
         /// The hash to store it under.
         hash: Hash,
@@ -88,7 +98,7 @@ impl DriverRequest {
             | Self::Want { wake, .. }
             | Self::Share { wake, .. }
             | Self::Window { wake, .. } => wake,
-            Self::Estimates { wake, .. } => Some(wake),
+            Self::Estimates { wake, .. } | Self::Visit { wake, .. } => Some(wake),
             Self::Released { .. }
             | Self::Unused { .. }
             | Self::ManyNetworks(_)

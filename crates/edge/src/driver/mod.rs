@@ -195,6 +195,17 @@ impl Driver {
             } => self.with_callers(now, |callers, cx| {
                 callers.add_subject(cx, hash, within, cost, wake);
             }),
+            DriverRequest::Visit {
+                hash,
+                within,
+                slot,
+                wake,
+            } => {
+                self.catalog.tell_ledger_time(now);
+                self.with_callers(now, |callers, cx| {
+                    callers.visit(cx, hash, within, &slot, wake)
+                });
+            }
             DriverRequest::Window { hash, wake } => {
                 self.catalog.tell_ledger_time(now);
                 self.with_callers(now, |callers, cx| callers.roll_for(cx, hash, wake));
@@ -336,6 +347,13 @@ impl Driver {
             }
             NodeMessage::Standing(standing) => self.rates.handle_standing(now, from, &standing),
             NodeMessage::Shares(shares) => self.rates.handle_shares(now, from, &shares),
+            NodeMessage::NoRoom(no_room) => {
+                let is_current = self.session.boot() == Some(no_room.boot);
+                for account in no_room.accounts.iter().filter(|_| is_current) {
+                    self.leases.handle_no_room(now, account);
+                    self.rates.handle_no_room(now, account);
+                }
+            }
             NodeMessage::Seats(answers) => {
                 self.hear(node, answers.revision);
                 let known = self.catalog.known();

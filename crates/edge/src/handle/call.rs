@@ -117,7 +117,7 @@ impl Call<'_> {
 
     /// Estimates what [`Call::check_or_wait`] would answer, without charging anything.
     pub async fn peek(self) -> Decision {
-        self.edge.refresh_estimates(self.request).await;
+        self.edge.refresh_estimates(self.request, None).await;
         self.edge.wait(self.request, Operation::Peek).await.0
     }
 
@@ -148,8 +148,8 @@ impl Call<'_> {
         if let Some(principal) = &decision.principal {
             edge.lease_remainder(principal, &decision.charge).await;
         }
-        edge.decide_offline(request, Operation::Record, Reason::Overage)
-            .unwrap_or(decision)
+        let (attempt, reason) = (Attempt::first(Operation::Record), Reason::Overage);
+        (edge.load_and_decide_offline(request, attempt, reason).await).unwrap_or(decision)
     }
 
     /// Holds units for a request whose cost is known only when it ends. See [`Edge::reserve`].

@@ -5,6 +5,7 @@ use crate::api::Request;
 use crate::cache::{Attempt, Operation};
 use crate::driver::DriverRequest;
 use crate::principal::CachedPrincipal;
+use crate::principal::subject::Visitor;
 use crate::shell::time;
 use futures_channel::oneshot;
 use std::time::Duration;
@@ -14,13 +15,14 @@ const ESTIMATES_WAIT: Duration = Duration::from_millis(500);
 
 impl Edge {
     /// Finds a request's caller in the cache, without charging anything or asking the driver.
-    pub(crate) fn identify(&self, request: &Request<'_>) -> Decision {
-        self.attempt(request, Attempt::first(Operation::Identify)).0
+    pub(crate) fn identify(&self, request: &Request<'_>, visitor: Option<&Visitor>) -> Decision {
+        let attempt = Attempt::first(Operation::Identify).by(visitor);
+        self.attempt(request, attempt).0
     }
 
     /// Updates the estimates of a request's limits, if its caller is known.
-    pub(super) async fn refresh_estimates(&self, request: &Request<'_>) {
-        if let Some(principal) = &self.identify(request).principal {
+    pub(super) async fn refresh_estimates(&self, request: &Request<'_>, visitor: Option<&Visitor>) {
+        if let Some(principal) = &self.identify(request, visitor).principal {
             self.refresh_estimates_of(principal).await;
         }
     }

@@ -9,11 +9,13 @@ use crate::cache::{Attempt, AttemptResult, Found, MissKind, Operation, UNAVAILAB
 use crate::cells::share::ShareCell;
 use crate::driver::{ANSWERS_MS, Asker, DriverReply, DriverRequest, Wake};
 use crate::principal::credential::{self, Hash};
+use crate::principal::subject::VisitorSlot;
 use crate::principal::{Caller, LimitCell, LimitMask, Wants};
 use std::fmt;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::account::AccountId;
+use tollgate_core::model::subject::Named;
 use tollgate_core::protocol::seats::SeatIntent;
 
 /// A [`MissKind`] with the details that the driver needs.
@@ -21,7 +23,8 @@ pub(super) enum Miss {
     NotReady,
     Unknown(Hash),
     WindowEnded(Hash),
-    Subject(Hash),
+    /// The driver may leave a visitor in the slot, instead of adding the subject to the cache.
+    Subject(Hash, VisitorSlot),
     Seat(Arc<Caller>, SeatIntent),
     Share {
         limit: usize,
@@ -44,7 +47,7 @@ impl Miss {
         let principal = match (kind, found.principal) {
             (MissKind::Unknown(hash), _) => return Self::Unknown(hash),
             (MissKind::WindowEnded(hash), _) => return Self::WindowEnded(hash),
-            (MissKind::Subject(hash), _) => return Self::Subject(hash),
+            (MissKind::Subject(hash), _) => return Self::Subject(hash, VisitorSlot::default()),
             (MissKind::NotReady, _) | (_, None) => return Self::NotReady,
             (MissKind::Seat(intent), Some(principal)) => {
                 return Self::Seat(principal.caller.clone(), intent);
@@ -91,6 +94,14 @@ impl Miss {
         }
     }
 
+    /// Where the driver may leave a visitor for the request.
+    pub(super) fn visitor_slot(&self) -> Option<VisitorSlot> {
+        match self {
+            Self::Subject(_, slot) => Some(slot.clone()),
+            _ => None,
+        }
+    }
+
     /// The index and the account of the limit whose share had too little.
     pub(super) fn share(&self) -> Option<(usize, AccountId)> {
         match self {
@@ -106,7 +117,7 @@ impl fmt::Display for Miss {
             Self::NotReady => f.write_str("the edge is not ready"),
             Self::Unknown(_) => f.write_str("the credential is not resolved"),
             Self::WindowEnded(_) => f.write_str("the next window is not open"),
-            Self::Subject(_) => f.write_str("the user or address has no accounts yet"),
+            Self::Subject(..) => f.write_str("the user or address has no accounts yet"),
             Self::Seat(..) => f.write_str("the user's seat is not known"),
             Self::Share { account, .. } => write!(f, "no share of {account}"),
             Self::Quota { wants, .. } => write!(f, "no units of {wants:?}"),
@@ -157,12 +168,12 @@ impl Edge {
         let outcome = self.ask(request, miss, outcome, None);
         if (!is_ready || self.issuer_unreachable(request, &outcome))
             && let Some(decision) =
-                self.decide_offline(request, Operation::Check, Reason::Emergency)
+                self.decide_offline(request, Attempt::first(Operation::Check), Reason::Emergency)
         {
             return Ok(decision);
         }
         if !is_ready {
-            self.load_offline(request, None);
+            self.load_offline(request, Operation::Check, None);
         }
         self.cache.count(outcome.reason);
         Err(outcome)
@@ -198,11 +209,19 @@ impl Edge {
                 }
             }
             Miss::WindowEnded(hash) => DriverRequest::Window { hash, wake },
-            // No units are leased for a user who may yet be refused a seat.
-            Miss::Subject(hash) if self.cache.has_seats(request) => {
-                self.subject_request(request, hash, 0, wake)
-            }
-            Miss::Subject(hash) => self.subject_request(request, hash, cost, wake),
+            Miss::Subject(hash, slot) => match wake {
+                Some(wake) => DriverRequest::Visit {
+                    hash,
+                    within: self.within(request),
+                    slot,
+                    wake,
+                },
+                // No units are leased for a user who may yet be refused a seat.
+                None if self.cache.has_seats(request) => {
+                    self.subject_request(request, hash, 0, None)
+                }
+                None => self.subject_request(request, hash, cost, None),
+            },
             Miss::Seat(caller, intent) => self.seat_request(request, &caller, intent, wake),
             Miss::Quota { wants, .. } => DriverRequest::Want { wants, wake },
             Miss::Unknown(hash) => {
@@ -245,7 +264,12 @@ impl Edge {
 
     /// Asks the driver to add the request's principal without a node: an idle caller, or a user or
     /// address of a known one. Returns `false` if nothing was asked.
-    pub(super) fn load_offline(&self, request: &Request<'_>, wake: Option<Wake>) -> bool {
+    pub(super) fn load_offline(
+        &self,
+        request: &Request<'_>,
+        operation: Operation,
+        wake: Option<Wake>,
+    ) -> bool {
         let hash = self.cache.hash_of_caller(request);
         if !self.cache.has(hash) {
             let presented = credential::parse(request, &self.cache.accepted.load());
@@ -258,7 +282,7 @@ impl Edge {
             });
         }
         // The cost is 0 because no issuer could supply units.
-        let subject = self.cache.missing_subject(self.clock.of_checks(), request);
+        let subject = (self.cache).missing_subject(self.clock.of_checks(), request, operation);
         let ask = subject.map(|hash| self.subject_request(request, hash, 0, wake));
         ask.is_some_and(|ask| self.driver.try_send(ask).is_ok())
     }
@@ -276,16 +300,18 @@ impl Edge {
         cost: Units,
         wake: Option<Wake>,
     ) -> DriverRequest {
-        let within = (
-            self.cache.hash_of_caller(request),
-            self.cache.subject_of(request),
-        );
         DriverRequest::Subject {
             hash,
-            within,
+            within: self.within(request),
             cost,
             wake,
         }
+    }
+
+    /// The hash of a request's credential, and the subject within it.
+    fn within(&self, request: &Request<'_>) -> (Hash, Named) {
+        let cache = &self.cache;
+        (cache.hash_of_caller(request), cache.subject_of(request))
     }
 
     pub(super) fn outcome(&self, reason: Reason) -> Outcome {

@@ -26,6 +26,7 @@ mod settle;
 mod slow_path;
 #[cfg(test)]
 mod tests;
+mod together;
 
 pub use abuse::{CallerId, Guess};
 pub use admission::Admission;

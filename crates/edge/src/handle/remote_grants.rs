@@ -5,9 +5,10 @@
 //! happen**, or its units would be refunded and used twice (invariant I4).
 
 use crate::cells::share::ShareCell;
-use crate::driver::DriverRequest;
+use crate::driver::{DriverReply, DriverRequest};
 use crate::principal::LimitMask;
 use crate::shell::Mailbox;
+use futures_channel::oneshot;
 use tollgate_core::base::ids::{AskNo, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
@@ -24,16 +25,46 @@ pub(crate) struct RemoteGrant {
     pub(crate) asked_at: Mono,
 }
 
+/// An ask for a rate that no attempt has come to yet. Its reply may be a grant.
+pub(crate) struct EarlyAsk {
+    pub(crate) account: AccountId,
+    pub(crate) cell: ShareCell,
+    pub(crate) cost: Units,
+    pub(crate) asked_at: Mono,
+    pub(crate) reply: oneshot::Receiver<DriverReply>,
+}
+
 /// The grants of one check, at most one for each limit.
 pub(crate) struct RemoteGrants<'a> {
     driver: &'a Mailbox,
     held: Vec<RemoteGrant>,
+    early: Vec<EarlyAsk>,
+    has_asked: bool,
 }
 
 impl<'a> RemoteGrants<'a> {
     pub(crate) fn new(driver: &'a Mailbox) -> Self {
-        let held = Vec::new();
-        Self { driver, held }
+        Self {
+            driver,
+            held: Vec::new(),
+            early: Vec::new(),
+            has_asked: false,
+        }
+    }
+
+    /// Notes that the check asks for units, and returns true if that is its first time.
+    pub(crate) fn begin_asking(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_asked, true)
+    }
+
+    pub(crate) fn add_early(&mut self, ask: EarlyAsk) {
+        self.early.push(ask);
+    }
+
+    /// Takes out the ask that was sent ahead for an account, if there is one.
+    pub(crate) fn take_early(&mut self, account: &AccountId) -> Option<EarlyAsk> {
+        let at = self.early.iter().position(|ask| ask.account == *account)?;
+        Some(self.early.swap_remove(at))
     }
 
     pub(crate) fn add(&mut self, grant: RemoteGrant) {
@@ -55,16 +86,36 @@ impl<'a> RemoteGrants<'a> {
 
     fn give_back(&mut self, is_over: impl FnMut(&mut RemoteGrant) -> bool) {
         for grant in self.held.extract_if(.., is_over) {
-            grant.cell.note_unused(grant.cost);
-            let RemoteGrant { account, ask, .. } = grant;
-            // If the queue is full, the units are lost.
-            let _ = self.driver.try_send(DriverRequest::Unused { account, ask });
+            return_units(
+                self.driver,
+                (grant.account, grant.ask),
+                &grant.cell,
+                grant.cost,
+            );
         }
     }
+}
+
+fn return_units(
+    driver: &Mailbox,
+    (account, ask): (AccountId, AskNo),
+    cell: &ShareCell,
+    cost: Units,
+) {
+    cell.note_unused(cost);
+    // If the queue is full, the units are lost.
+    let _ = driver.try_send(DriverRequest::Unused { account, ask });
 }
 
 impl Drop for RemoteGrants<'_> {
     fn drop(&mut self) {
         self.give_back(|_| true);
+        for mut early in self.early.drain(..) {
+            // The driver itself returns a grant that comes after this.
+            early.reply.close();
+            if let Ok(Some(DriverReply::Granted(ask))) = early.reply.try_recv() {
+                return_units(self.driver, (early.account, ask), &early.cell, early.cost);
+            }
+        }
     }
 }

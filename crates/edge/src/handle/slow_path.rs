@@ -55,7 +55,7 @@ impl Edge {
     pub(super) fn attempt(
         &self,
         request: &Request<'_>,
-        attempt: Attempt,
+        attempt: Attempt<'_>,
     ) -> (Decision, Option<Miss>, Acquired) {
         let now = self.clock.of_checks();
         self.cache
@@ -74,13 +74,16 @@ impl Edge {
         mut miss: Miss,
         grants: &mut RemoteGrants<'_>,
     ) -> (Decision, Acquired) {
+        let (mut attempt, offline) = (Attempt::first(operation), Reason::Emergency);
         if (matches!(miss, Miss::NotReady) || self.issuer_unreachable(request, &decision.outcome))
-            && let Some(decision) = self.load_and_decide_offline(request, operation).await
+            && let Some(decision) = self
+                .load_and_decide_offline(request, attempt, offline)
+                .await
         {
             return (decision, Acquired::Nothing);
         }
         let deadline = time::now() + self.cold_deadline;
-        let mut attempt = Attempt::first(operation);
+        let mut visitor = None;
         let (mut shadow_deadline, mut full_deadline) = (None, None);
         // The rates that have units for this request as far as the edge knows, but no answering issuer.
         let mut unanswered = LimitMask::NONE;
@@ -93,12 +96,11 @@ impl Edge {
                 time::sleep(left().min(RETRY_PAUSE)).await;
                 self.ready(left()).await && !left().is_zero()
             } else {
-                let (wake, woken) = oneshot::channel();
                 let share = miss.share();
                 if let Some((limit, _)) = share {
                     attempt.demanded.add(limit);
                 }
-                let (asked_at, shadow) = (self.clock.now(), miss.shadow());
+                let shadow = miss.shadow();
                 let until = match shadow.is_empty() {
                     true => deadline,
                     false => *shadow_deadline.get_or_insert_with(|| time::now() + SHADOW_WAIT),
@@ -111,7 +113,10 @@ impl Edge {
                     .as_ref()
                     .and_then(|(at, _)| permits_of(&decision, *at));
                 let is_of_permits = permits.is_some();
-                let outcome = self.ask(request, miss, decision.outcome, Some(wake));
+                let slot = miss.visitor_slot();
+                let (outcome, asked_at, woken) = self
+                    .ask_together(request, (operation, &decision), miss, grants)
+                    .await;
                 let mut reply = match (&lacking, permits) {
                     (Some((cell, _)), Some(permits)) if shadow.is_empty() => {
                         let full = *full_deadline.get_or_insert_with(|| time::now() + FULL_WAIT);
@@ -123,6 +128,7 @@ impl Edge {
                         reply.and_then(Result::ok)
                     }
                 };
+                visitor = slot.and_then(|it| it.get().cloned()).or(visitor);
                 let has_news = matches!(reply, Some(DriverReply::Granted(_)))
                     || (reply == Some(DriverReply::LookAgain) && time::now() < until);
                 if !shadow.is_empty() && !has_news {
@@ -188,10 +194,11 @@ impl Edge {
                 }
             };
             if operation == Operation::Peek && may_continue {
-                self.refresh_estimates(request).await;
+                self.refresh_estimates(request, visitor.as_ref()).await;
             }
             // Try again even without a reply, because the units may have arrived anyway.
             attempt.granted = grants.valid(self.clock.now());
+            let attempt = attempt.by(visitor.as_ref());
             (decision, miss) = match self.attempt(request, attempt) {
                 (decision, None, acquired) => return (decision, acquired),
                 (decision, Some(miss), _) => (decision, miss),
@@ -209,13 +216,16 @@ impl Edge {
                 break;
             }
             if self.issuer_unreachable(request, &decision.outcome)
-                && let Some(decision) = self.decide_offline(request, operation, Reason::Emergency)
+                && let Some(decision) = self.decide_offline(request, attempt, offline)
             {
                 return (decision, Acquired::Nothing);
             }
         }
+        let attempt = attempt.by(visitor.as_ref());
         if decision.reason() == Reason::Unavailable
-            && let Some(decision) = self.load_and_decide_offline(request, operation).await
+            && let Some(decision) = self
+                .load_and_decide_offline(request, attempt, offline)
+                .await
         {
             return (decision, Acquired::Nothing);
         }
@@ -265,12 +275,12 @@ impl Edge {
     pub(super) fn decide_offline(
         &self,
         request: &Request<'_>,
-        operation: Operation,
+        attempt: Attempt<'_>,
         reason: Reason,
     ) -> Option<Decision> {
         let now = self.clock.of_checks();
         self.cache
-            .decide_offline(now, request, operation, reason, |reason, found| {
+            .decide_offline(now, request, attempt, reason, |reason, found| {
                 let outcome = Outcome {
                     retry_after_ms: None,
                     ..self.outcome(reason)
@@ -281,20 +291,22 @@ impl Edge {
 
     /// Works like [`Edge::decide_offline`], but waits for principals that the driver can add
     /// without a node.
-    async fn load_and_decide_offline(
+    pub(super) async fn load_and_decide_offline(
         &self,
         request: &Request<'_>,
-        operation: Operation,
+        attempt: Attempt<'_>,
+        reason: Reason,
     ) -> Option<Decision> {
+        let operation = attempt.operation;
         if matches!(operation, Operation::Reserve(_)) {
             return None;
         }
-        let decide = || self.decide_offline(request, operation, Reason::Emergency);
+        let decide = || self.decide_offline(request, attempt, reason);
         let mut decision = decide();
         // One round reactivates the credential's caller, and one adds its user or address.
         for _ in 0..2 {
             let (wake, woken) = oneshot::channel();
-            if decision.is_some() || !self.load_offline(request, Some(wake)) {
+            if decision.is_some() || !self.load_offline(request, operation, Some(wake)) {
                 break;
             }
             // Try again even without a reply, because the principal may have been added anyway.

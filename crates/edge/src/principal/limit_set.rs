@@ -148,6 +148,20 @@ impl LimitSet {
         &self.cells
     }
 
+    /// The usage cells, in the order of the plan's `usages`.
+    pub(crate) fn usages(&self) -> &[UsageRef] {
+        &self.usages
+    }
+
+    /// True if the issuer of the limit at this index has just said that it has no room for the subject.
+    pub(crate) fn lacks_room(&self, index: usize, now: Mono) -> bool {
+        self.plan.per_subject.has(index)
+            && match &self.cells[index] {
+                LimitCell::Quota(cell) => cell.no_room().holds(now),
+                LimitCell::Share(cell) => cell.no_room().holds(now),
+            }
+    }
+
     /// The limits that `charge` applies to, each with its index and its cell.
     pub(crate) fn charged(
         &self,

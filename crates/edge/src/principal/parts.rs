@@ -4,7 +4,7 @@
 //! its cell, because all keys of a customer must charge the same one. New cells are packed into as
 //! few cache lines as possible.
 
-use super::Caller;
+use super::{CachedPrincipal, Caller, LimitCell};
 use crate::cells::quota::EdgeCell;
 use crate::cells::share::{ShareCell, ShareCounter, SlotContacts};
 use std::sync::Arc;
@@ -139,6 +139,34 @@ impl NewCells {
 }
 
 impl Parts {
+    /// The cells of a subject that has only rates of its own. All others are those of `host`, the
+    /// principal of its credential.
+    pub(crate) fn of_visitor(
+        caller: &Caller,
+        open: &impl OpenCells,
+        host: &CachedPrincipal,
+    ) -> Self {
+        let (mut new, contacts) = (NewCells::default(), open.contacts());
+        let (mut accounts, mut shares) = (Vec::new(), Vec::new());
+        for (at, (account, cell)) in caller.accounts.iter().zip(host.limits.cells()).enumerate() {
+            let id = account.id.clone();
+            match cell {
+                LimitCell::Quota(cell) => accounts.push((id, cell.clone())),
+                LimitCell::Share(_) if caller.plan.per_subject.has(at) => {
+                    let cell = open.share(&id);
+                    shares.push((id, cell.unwrap_or_else(|| new.rate(contacts.clone()))));
+                }
+                LimitCell::Share(cell) => shares.push((id, cell.clone())),
+            }
+        }
+        Self {
+            accounts,
+            shares,
+            meters: host.limits.usages().to_vec(),
+            contacts,
+        }
+    }
+
     /// Finds or creates the cells of `caller`. `former` has its usage cells, if it has any yet.
     pub(crate) fn gather(caller: &Caller, open: &impl OpenCells, former: &[UsageRef]) -> Self {
         let (mut new, contacts) = (NewCells::of(caller, open), open.contacts());

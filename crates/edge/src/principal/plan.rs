@@ -80,6 +80,8 @@ pub(crate) struct CompiledPlan {
     pub(crate) usages: Box<[UsageKind]>,
     /// The concurrency limits.
     pub(crate) permits: LimitMask,
+    /// The limits per user, address or attribute.
+    pub(crate) per_subject: LimitMask,
     /// The limits that refuse nothing.
     pub(crate) shadow: LimitMask,
     /// The quotas that admit overage.
@@ -143,6 +145,9 @@ impl CompiledPlan {
             usages: usages.into_iter().chain(routed).collect(),
             rates: mask(&|limit| matches!(limit.allowance, Allowance::Rate(_))),
             permits: mask(&|limit| matches!(limit.allowance, Allowance::Permits(_))),
+            per_subject: (0..stated.len())
+                .filter(|at| stated[*at].account.unnamed().is_some())
+                .collect(),
             overage: mask(&|limit| limit.overage_cap > 0).without(shadow),
             fail_open: mask(&|limit| limit.on_unavailable != OnUnavailable::Deny),
             waived_offline: waived.union(shadow),
@@ -153,6 +158,12 @@ impl CompiledPlan {
             tariff,
             limits,
         }
+    }
+
+    /// True if a subject has quotas or permits of its own. Their cells must outlive a check, so such a
+    /// subject cannot be a [`Visitor`](super::subject::Visitor).
+    pub(crate) fn has_subject_holdings(&self) -> bool {
+        !self.per_subject.without(self.rates).is_empty()
     }
 
     /// The kind of the usage that a charge has on a meter.

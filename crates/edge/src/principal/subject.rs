@@ -1,13 +1,16 @@
 //! Subjects: the users, IP addresses and attribute values within one credential.
 //!
 //! If a plan has limits per user or per address, the principal under the credential's hash serves
-//! the requests that name neither. Each user or address has a principal under its own hash
-//! ([`HashKeys::subject_hash`]), with its own cells for those limits and shared cells for the
-//! others. A subject is only reached through its credential, so revoking a key cuts off its
-//! subjects at once. `driver/callers/subjects.rs` creates them.
+//! the requests that name neither. Each user or address gets a principal with its own cells for those
+//! limits and shared cells for the others. That of a quiet subject is a [`Visitor`], which exists for
+//! one check. Any other is cached under its own hash ([`HashKeys::subject_hash`]). A subject is only
+//! reached through its credential, so revoking a key cuts off its subjects at once.
+//! `driver/callers/subjects.rs` creates them.
 
+use super::CachedPrincipal;
 use crate::api::Request;
 use crate::principal::credential::{Hash, HashKeys};
+use std::sync::{Arc, OnceLock};
 use tollgate_core::model::account::{Name, Per, network};
 use tollgate_core::model::principal::Principal as PrincipalInfo;
 use tollgate_core::model::subject::Named;
@@ -16,6 +19,18 @@ use tollgate_core::model::terms::CallerTerms;
 /// The most subjects in the cache. Beyond that, the least recently used one is evicted. This bound
 /// is separate from the one on credentials, so subjects never evict a credential.
 pub(crate) const SUBJECTS_MAX: usize = if cfg!(test) { 2000 } else { 100_000 };
+
+/// The principal of a quiet subject, which only the check that has asked for it holds.
+#[derive(Clone)]
+pub(crate) struct Visitor {
+    /// The principal of the credential, on whose usage cells the visitor counts. The visitor may be used
+    /// only while the cache has this one, because the driver stops reading the cells of any other.
+    pub(crate) host: Arc<CachedPrincipal>,
+    pub(crate) principal: Arc<CachedPrincipal>,
+}
+
+/// Where the driver leaves the [`Visitor`] for a waiting check.
+pub(crate) type VisitorSlot = Arc<OnceLock<Visitor>>;
 
 /// What the limits of a plan tell requests apart by.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -2,6 +2,7 @@
 
 use super::{AdminState, status};
 use crate::base::clock;
+use crate::issuer::subject_memory::BudgetMetrics;
 use crate::service::Service;
 use axum::extract::State;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> MetricsPage
     storage(&mut page, &state);
     ledger(&mut page, &state);
     issuer(&mut page, &state);
+    subjects(&mut page, &state);
     state.latency.add_metrics(&mut page);
     super::delivery::add_metrics(&mut page, &state);
     if let Some(schedule) = &state.backup_schedule {
@@ -202,7 +204,7 @@ fn ledger(page: &mut MetricsPage, state: &AdminState) {
     let alarms = state.ledger.alarms().all();
     page.counters(
         "tollgate_alarms_total",
-        "Ledger and clock alarms since this node started, by kind.",
+        "Alarms since this node started, by kind.",
         alarms.map(|(kind, count)| (vec![("kind", kind.to_owned())], count)),
     );
 }
@@ -305,6 +307,37 @@ fn issuer(page: &mut MetricsPage, state: &AdminState) {
         "tollgate_edges_connected",
         "Edges connected to this node.",
         load(&counts.connected),
+    );
+}
+
+fn subjects(page: &mut MetricsPage, state: &AdminState) {
+    let counts = &state.issuer_counts;
+    let by_budget = |figure: fn(&BudgetMetrics) -> &AtomicU64| {
+        let budgets = [
+            ("rates", &counts.subject_rates),
+            ("quotas", &counts.subject_quotas),
+        ];
+        budgets.map(|(name, it)| (vec![("budget", name.to_owned())], load(figure(it))))
+    };
+    page.gauge(
+        "tollgate_issuer_quiet_subjects",
+        "Users, addresses and attribute values that have a bucket which is not full, and no share.",
+        load(&counts.quiet_subjects),
+    );
+    page.gauges(
+        "tollgate_subject_memory_bytes",
+        "Memory that limits per user, address or attribute take, by budget.",
+        by_budget(|it| &it.bytes),
+    );
+    page.gauges(
+        "tollgate_subject_memory_used_percent",
+        "The used part of each budget, or of one customer's half of it if that is more.",
+        by_budget(|it| &it.percent),
+    );
+    page.counters(
+        "tollgate_subjects_turned_away_total",
+        "Times that a new user, address or attribute value found no room, by budget.",
+        by_budget(|it| &it.turned_away),
     );
 }
 

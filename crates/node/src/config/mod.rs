@@ -5,6 +5,7 @@
 //! every key.
 
 mod portal;
+mod subjects;
 
 use crate::cluster::backups::BackupSection;
 use crate::raft::RaftSettings;
@@ -22,6 +23,7 @@ use tollgate_wire::tls::TlsFiles;
 
 pub use crate::delivery::DeliverySection;
 pub use portal::PortalSection;
+pub use subjects::SubjectsSection;
 
 /// Log entries kept behind a snapshot for members that are a little late.
 pub const KEEP_ENTRIES: u64 = 1000;
@@ -60,6 +62,9 @@ pub struct ServerConfig {
     /// Storage; the defaults suit a small disk.
     #[serde(default)]
     pub storage: StorageSection,
+    /// The memory for limits per user, address or attribute.
+    #[serde(default)]
+    pub subjects: SubjectsSection,
     /// Where sinks and webhooks may be.
     #[serde(default)]
     pub delivery: DeliverySection,

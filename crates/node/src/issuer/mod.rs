@@ -6,12 +6,14 @@
 //! [`crate::service`]. Every queue is bounded, and messages may be dropped when one is full. That
 //! is safe because the issuer repeats its positions and edges repeat their requests.
 
+pub(crate) mod buckets;
 mod callers;
 pub(crate) mod census;
 pub mod confirmation;
 pub mod handover;
 mod in_flight;
 pub mod outgoing;
+pub mod subject_memory;
 
 pub use outgoing::TAKEN_AT_ONCE;
 
@@ -29,7 +31,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use subject_memory::{BudgetMetrics, BudgetWatch};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tollgate_core::base::ids::{Boot, NodeId, Slot};
 use tollgate_core::base::tagged::Tagged;
@@ -38,12 +42,13 @@ use tollgate_core::ledger::{EdgeBoot, Ledger};
 use tollgate_core::model::account::AccountId;
 use tollgate_core::model::catalog::SecretMac;
 use tollgate_core::model::identity::Lookup;
+use tollgate_core::model::subject_memory::SubjectBudgets;
 use tollgate_core::protocol::command::{Attendance, Command, PositionReply, Reply};
 use tollgate_core::protocol::estimates::EstimateAsks;
 use tollgate_core::protocol::message::{
-    Demand, Held, Lease, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome,
+    Demand, Held, Lease, NoRoom, NodeMessage, Resolve, ResolveAnswer, ResolveOutcome,
 };
-use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOL_4};
+use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_5};
 use tollgate_core::quota::issuer::{Holdings, Issuer, IssuerOutput, IssuerStats, ResolveLease};
 use tollgate_core::shares::divider::{self, Divider};
 
@@ -52,9 +57,6 @@ use tollgate_core::shares::divider::{self, Divider};
 pub const INPUTS_MAX: usize = 8192;
 /// The most positions in flight. Further ones wait in the issuer, which merges them by account.
 pub const POSITIONS_MAX: usize = 512;
-/// How many times rate buckets are proposed. Retries are needed because a drained node transfers
-/// its leadership at the same moment.
-const HAND_OVER_ATTEMPTS: usize = 3;
 /// The shortest time between two timeouts of the state machines.
 pub const TICK_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest that a timeout is put off because the last one took long.
@@ -67,6 +69,8 @@ const TAKE_MS: u64 = 3;
 const SUM_EVERY_MS: u64 = 2000;
 /// How long a shutdown waits for the ledger to take the pools back, for every 10,000 accounts.
 pub const DRAIN_DEADLINE: Duration = Duration::from_secs(1);
+/// How long a shutdown waits for the buckets of quiet subjects to be handed over, for every million.
+const MILLION_BUCKETS_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The outgoing queues of an edge's connection.
 #[derive(Clone, Debug)]
@@ -165,6 +169,12 @@ pub struct IssuerMetrics {
     pub positions_unknown: AtomicU64,
     /// Answers and recalls dropped because a connection's queue was full or gone.
     pub dropped: AtomicU64,
+    /// The memory for the rates and permits of subjects.
+    pub subject_rates: BudgetMetrics,
+    /// The memory for their quotas.
+    pub subject_quotas: BudgetMetrics,
+    /// Bare buckets now.
+    pub quiet_subjects: AtomicU64,
 }
 
 /// The task that runs this node's issuer and divider for one boot.
@@ -175,6 +185,8 @@ pub struct IssuerTask {
     ledger: SharedLedger,
     proposer: Proposer,
     outlets: BTreeMap<Boot, Outlet>,
+    /// The connected edges that cannot read a [`NoRoom`].
+    below_protocol_5: BTreeSet<Boot>,
     permits: Arc<Semaphore>,
     in_flight: LinesInFlight,
     back: mpsc::Sender<Input>,
@@ -183,6 +195,12 @@ pub struct IssuerTask {
     gives_up: bool,
     counts: Arc<IssuerMetrics>,
     censuses: Censuses,
+    /// The tasks that propose buckets, and how many quiet subjects they were given.
+    handovers: JoinSet<()>,
+    handed_subjects: usize,
+    budgets: SubjectBudgets,
+    rates_watch: BudgetWatch,
+    quotas_watch: BudgetWatch,
 }
 
 /// Creates the task's input queue.
@@ -220,7 +238,21 @@ impl IssuerTask {
             in_flight: LinesInFlight::default(),
             counts,
             censuses: Censuses::default(),
+            below_protocol_5: BTreeSet::new(),
+            handovers: JoinSet::new(),
+            handed_subjects: 0,
+            budgets: SubjectBudgets::default(),
+            rates_watch: BudgetWatch::new("rates_mib"),
+            quotas_watch: BudgetWatch::new("quotas_mib"),
         }
+    }
+
+    /// Sets the memory that subjects may take.
+    #[must_use]
+    pub fn with_budgets(mut self, budgets: SubjectBudgets) -> Self {
+        self.divider.set_subject_budget(budgets.rates);
+        self.issuer.set_subject_budget(budgets.quotas);
+        Self { budgets, ..self }
     }
 
     /// Runs until the node stops, and then returns the pools to the ledger.
@@ -274,10 +306,6 @@ impl IssuerTask {
                     self.divide(&ledger, Divider::handle_timeout);
                     // On an overloaded machine, upkeep takes at most a fifth of this thread's time.
                     rested_at = began + TICK_INTERVAL.max(began.elapsed() * 5).min(REST_MAX);
-                    if clock::mono() >= sum_at {
-                        sum_at = clock::mono().plus_ms(SUM_EVERY_MS);
-                        self.sum_up(&ledger, &mut summed_at);
-                    }
                 }
                 () = until(self.divider.next_due()) => {
                     let ledger = self.ledger.clone();
@@ -291,6 +319,10 @@ impl IssuerTask {
             let leaving = given_up.borrow_and_update().is_leaving();
             self.give_up(leaving);
             self.forward();
+            if clock::mono() >= sum_at {
+                sum_at = clock::mono().plus_ms(SUM_EVERY_MS);
+                self.sum_up(&self.ledger.clone().read(), &mut summed_at);
+            }
             if !inputs.is_empty() {
                 // Raft's heartbeats may share this thread, and must not wait for a long queue.
                 tokio::task::yield_now().await;
@@ -298,14 +330,20 @@ impl IssuerTask {
         }
         // An edge that is refused from now on asks the next issuer.
         let times = u32::try_from(self.issuer.accounts().count() / 10_000).unwrap_or(u32::MAX);
-        drop(tokio::time::timeout(DRAIN_DEADLINE * (1 + times.min(14)), self.drain(inputs)).await);
+        let deadline = DRAIN_DEADLINE * (1 + times.min(14));
+        let began = Instant::now();
+        drop(tokio::time::timeout(deadline, self.drain(inputs)).await);
+        let millions = u32::try_from(self.handed_subjects.div_ceil(1_000_000)).unwrap_or(u32::MAX);
+        let handed_over = std::mem::take(&mut self.handovers).join_all();
+        let deadline = deadline + MILLION_BUCKETS_DEADLINE * millions.min(2);
+        drop(tokio::time::timeout_at(began + deadline, handed_over).await);
         let ledger = self.ledger.read();
         self.divider.into_hand_over(clock::mono(), &ledger)
     }
 
     /// Updates the gauges. Pools change only with a log entry or a lease request, so they are not
     /// added up again while `summed_at` still names the latest of both.
-    fn sum_up(&self, ledger: &Ledger, summed_at: &mut Option<[u64; 3]>) {
+    fn sum_up(&mut self, ledger: &Ledger, summed_at: &mut Option<[u64; 3]>) {
         let counts = &self.counts;
         let requests = [&counts.leases, &counts.resolves].map(|n| n.load(Ordering::Relaxed));
         let state = [ledger.index(), requests[0], requests[1]];
@@ -314,6 +352,12 @@ impl IssuerTask {
         }
         let divided = self.divider.accounts() as u64;
         counts.divided.store(divided, Ordering::Relaxed);
+        let quiet = self.divider.quiet_subjects() as u64;
+        counts.quiet_subjects.store(quiet, Ordering::Relaxed);
+        let (rates, alarms) = (self.divider.subject_fullness(), self.ledger.alarms());
+        self.rates_watch.see(&rates, &counts.subject_rates, alarms);
+        let quotas = ledger.subject_memory().fullness(self.budgets.quotas);
+        (self.quotas_watch).see(&quotas, &counts.subject_quotas, alarms);
     }
 
     /// Continues to release slots. If the node is `leaving`, it releases all of them.
@@ -355,11 +399,7 @@ impl IssuerTask {
             drop(self.permits.acquire().await);
             self.carry_out(output);
         }
-        while let Some(command) = self.divider.poll_command() {
-            // No other task takes a permit meanwhile.
-            drop(self.permits.acquire().await);
-            self.propose(command);
-        }
+        self.propose_for_divider();
         // Once all permits are free, every position has been answered or has timed out.
         let all = u32::try_from(POSITIONS_MAX).unwrap_or(u32::MAX);
         loop {
@@ -398,6 +438,7 @@ impl IssuerTask {
                 Input::Connected(boot, outlet, protocol) => {
                     self.outlets.insert(boot, outlet);
                     self.issuer.handle_connected(boot);
+                    (self.below_protocol_5).extend((protocol < EDGE_PROTOCOL_5).then_some(boot));
                     if protocol < EDGE_PROTOCOL_2 {
                         self.issuer.handle_outdated(boot);
                     }
@@ -410,6 +451,7 @@ impl IssuerTask {
                         .is_some_and(|outlet| outlet.contact == contact)
                     {
                         self.outlets.remove(&boot);
+                        self.below_protocol_5.remove(&boot);
                         self.issuer.handle_disconnected(boot);
                     }
                 }
@@ -562,26 +604,11 @@ impl IssuerTask {
         while let Some(command) = self.issuer.poll_command() {
             self.propose(command);
         }
-        self.send_shares();
-        // The divider does not repeat a handover of buckets, so it is polled only while a permit is
-        // free.
-        while self.permits.available_permits() > 0
-            && let Some(command) = self.divider.poll_command()
-        {
-            if let Command::Attendance(Attendance { silent, back, .. }) = &command {
-                if !silent.is_empty() {
-                    tracing::warn!(
-                        boots = ?silent,
-                        "some edges are not responding; slot takeovers will soon stop waiting for \
-                         them"
-                    );
-                }
-                if !back.is_empty() {
-                    tracing::info!(boots = ?back, "edges that were absent are responding again");
-                }
-            }
-            self.propose(command);
+        while let Some(no_room) = self.issuer.poll_no_room() {
+            self.send_no_room(no_room, &self.counts.subject_quotas);
         }
+        self.send_shares();
+        self.propose_for_divider();
         let IssuerStats {
             granted,
             stranded,
@@ -619,6 +646,41 @@ impl IssuerTask {
         self.counts.refused.store(refused, Ordering::Relaxed);
     }
 
+    /// Proposes the commands of the divider.
+    fn propose_for_divider(&mut self) {
+        while self.handovers.try_join_next().is_some() {}
+        if self.handovers.is_empty() {
+            self.handed_subjects = 0;
+        }
+        let mut commands = Vec::new();
+        while let Some(command) = self.divider.poll_command() {
+            match &command {
+                Command::Attendance(attendance) => {
+                    log_attendance(attendance);
+                    self.propose(command);
+                }
+                Command::HandOverSubjects(buckets) => {
+                    self.handed_subjects += buckets.lines.len();
+                    commands.push(command);
+                }
+                _ => commands.push(command),
+            }
+        }
+        if !commands.is_empty() {
+            let proposer = self.proposer.clone();
+            (self.handovers).spawn(async move { buckets::hand_over(&proposer, commands).await });
+        }
+    }
+
+    fn send_no_room(&self, no_room: NoRoom, metrics: &BudgetMetrics) {
+        let (boot, subjects) = (no_room.boot, no_room.accounts.len() as u64);
+        metrics.turned_away.fetch_add(subjects, Ordering::Relaxed);
+        if !self.below_protocol_5.contains(&boot) {
+            let message = NodeMessage::NoRoom(Tagged(no_room));
+            self.send(boot, |outlet| &outlet.lease, message);
+        }
+    }
+
     fn carry_out(&self, output: IssuerOutput) {
         match output {
             IssuerOutput::Answer(answer) => {
@@ -637,6 +699,9 @@ impl IssuerTask {
     }
 
     fn send_shares(&mut self) {
+        while let Some(no_room) = self.divider.poll_no_room() {
+            self.send_no_room(no_room, &self.counts.subject_rates);
+        }
         while let Some(shares) = self.divider.poll() {
             let boot = shares.boot;
             self.send(boot, |outlet| &outlet.lease, NodeMessage::Shares(shares));
@@ -686,13 +751,8 @@ impl IssuerTask {
             self.counts.clone(),
         );
         tokio::spawn(async move {
-            let mut reply = proposer.propose(&command).await;
-            // Only buckets are retried here. The state machines repeat everything else themselves.
-            for _ in 1..HAND_OVER_ATTEMPTS {
-                if reply.is_err() && matches!(command, Command::HandOver(_)) {
-                    reply = proposer.propose(&command).await;
-                }
-            }
+            // The state machines repeat a command that gets no reply.
+            let reply = proposer.propose(&command).await;
             if let Command::Position(position) = &command {
                 in_flight.end(position);
             }
@@ -707,13 +767,6 @@ impl IssuerTask {
                 Ok(other) => {
                     tracing::error!(?other, "unexpected reply from the ledger to a position");
                 }
-                Err(error) if matches!(command, Command::HandOver(_)) => {
-                    tracing::warn!(
-                        %error,
-                        "rate buckets may not have been handed over; if not, the rates of these \
-                         slots start empty"
-                    );
-                }
                 Err(error) => {
                     let is_position = matches!(command, Command::Position(_));
                     counts
@@ -723,6 +776,18 @@ impl IssuerTask {
                 }
             }
         });
+    }
+}
+
+fn log_attendance(Attendance { silent, back, .. }: &Attendance) {
+    if !silent.is_empty() {
+        tracing::warn!(
+            boots = ?silent,
+            "some edges are not responding; slot takeovers will soon stop waiting for them"
+        );
+    }
+    if !back.is_empty() {
+        tracing::info!(boots = ?back, "edges that were absent are responding again");
     }
 }
 

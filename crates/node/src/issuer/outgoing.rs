@@ -106,6 +106,7 @@ fn lines(message: &NodeMessage) -> u32 {
         }
         NodeMessage::ApiRoutes(part) => part.routes.len(),
         NodeMessage::Estimates(answer) => answer.estimates.len(),
+        NodeMessage::NoRoom(no_room) => no_room.accounts.len(),
         NodeMessage::Seats(seats) => seats.answers.len(),
         NodeMessage::Relay(message) => message.size_bytes() / LINE_BYTES,
         NodeMessage::Routes { routes, .. } => routes.len(),

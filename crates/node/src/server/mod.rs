@@ -354,6 +354,7 @@ impl Server {
                 endpoint: endpoint.clone(),
                 admit,
                 handover: handover.clone(),
+                budgets: config.subjects.budgets(),
                 fatal: fatal.clone(),
             };
             let issuer_task = tokio::spawn(fatal.clone().guard("the issuer", starting.run(serve)));
@@ -448,8 +449,8 @@ impl Server {
                     tracing::error!(node = %self.node, words, "the node must stop");
                 }
             }
-            // The issuer returns its pools, for which Raft must still run.
-            drop(tokio::time::timeout(4 * STOP_DEADLINE, &mut self.issuer_task).await);
+            // The issuer returns its pools and hands its buckets over, for which Raft must still run.
+            drop(tokio::time::timeout(8 * STOP_DEADLINE, &mut self.issuer_task).await);
             if reason == StopReason::Asked {
                 self.leaving().hand_over_leadership().await;
             }

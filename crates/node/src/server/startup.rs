@@ -28,6 +28,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tollgate_core::base::ids::{Boot, Nonce};
+use tollgate_core::model::subject_memory::SubjectBudgets;
 use tollgate_core::protocol::admin::AdminReply;
 use tollgate_core::protocol::cluster_info::ClusterInfo;
 use tollgate_core::protocol::command::{Command, NamePepperReply, OpenNode, OpenNodeReply, Reply};
@@ -191,15 +192,18 @@ pub(crate) struct Starting {
     pub(crate) endpoint: Endpoint,
     pub(crate) admit: watch::Sender<bool>,
     pub(crate) handover: Handover,
+    pub(crate) budgets: SubjectBudgets,
     pub(crate) fatal: Fatal,
 }
 
 impl Starting {
     /// Gets a boot, then serves as issuer until the node stops.
     pub(crate) async fn run(self, serve: watch::Sender<Option<Arc<Service>>>) {
+        // Rates wait only briefly for their buckets, so the file is read before the new epochs begin.
+        let saved = restart::read_saved_buckets(&self.state).await;
         let started = tokio::select! {
             started = self.take_part() => started,
-            () = self.fatal.stopping() => return,
+            () = self.fatal.stopping() => return restart::save_buckets(&self.state, saved).await,
         };
         let boot = match started {
             Ok(boot) => boot,
@@ -212,6 +216,7 @@ impl Starting {
         let Self {
             state,
             handover,
+            budgets,
             fatal,
             ..
         } = self;
@@ -250,7 +255,8 @@ impl Starting {
             issuer.clone(),
             handover,
             state.issuer_counts.clone(),
-        );
+        )
+        .with_budgets(budgets);
         serve.send_replace(Some(Arc::new(Service {
             cluster: state.cluster.clone(),
             node: (state.node, boot),
@@ -269,11 +275,12 @@ impl Starting {
             inquiries: Default::default(),
             traffic: Mutex::new(TrafficHistory::new(crate::base::clock::wall())),
         })));
-        parts.spawn(restart::hand_over_saved_buckets(state.clone()));
+        let proposer = state.proposer.clone();
+        parts.spawn(async move { issuer::buckets::hand_over(&proposer, saved).await });
         let buckets = task.run_and_hand_over(consensus.clone(), inputs, fatal.clone());
         let buckets = buckets.await;
         serve.send_replace(None);
-        if !buckets.is_empty() && fatal.reason().await == StopReason::Asked {
+        if fatal.reason().await == StopReason::Asked {
             restart::save_buckets(&state, buckets).await;
         }
         parts.shutdown().await;

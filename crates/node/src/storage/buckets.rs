@@ -16,8 +16,8 @@ use tollgate_wire::codec;
 const FILE_NAME: &str = "buckets";
 /// The version of the file's layout: this number, a checksum, and the commands.
 const VERSION: u8 = 1;
-/// The divider hands over at most 8 MiB.
-const BUDGET: usize = codec::budget(16 << 20);
+/// The divider hands over at most 8 MiB of named rates, and ten million subjects of up to 27 bytes.
+const BUDGET: usize = codec::budget(288 << 20);
 
 /// Saves the commands that hand the buckets over.
 pub(crate) fn save(data_dir: &Path, commands: &[Command]) -> Result<(), StoreError> {

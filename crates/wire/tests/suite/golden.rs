@@ -578,6 +578,7 @@ fn commands() -> Vec<Command> {
         crate::golden_delivery::command(),
         Command::DirectReport(crate::golden_direct_reports::posting()),
         crate::golden_resources::guarded_file(),
+        crate::golden_subjects::command(),
     ]
 }
 
@@ -755,6 +756,7 @@ fn what_nodes_send() {
             NodeMessage::Relay(crate::golden_relay::messages().remove(4)),
             NodeMessage::DirectReport(crate::golden_direct_reports::counted()),
             crate::golden_estimates::with_lookup(),
+            crate::golden_subjects::no_room(),
         ],
     );
 }

@@ -16,5 +16,6 @@ mod golden_relay;
 mod golden_resources;
 mod golden_schedules;
 mod golden_seats;
+mod golden_subjects;
 mod golden_support;
 mod loopback;

@@ -143,6 +143,11 @@ impl Cluster {
         (self.world).cut_for(vec![(Actor::Node(node), Actor::Edge(edge))], ms);
     }
 
+    /// Lets every message take this long from now on.
+    pub fn set_distance(&mut self, ms: u64) {
+        self.world.network.profile.delay_ms = (ms, ms);
+    }
+
     /// Duplicates so many messages in a thousand from now on.
     pub fn duplicate_messages(&mut self, per_mille: u64) {
         self.world.network.profile.duplication = per_mille;

@@ -5,6 +5,7 @@ use super::super::check::Check;
 use super::super::edge::{Edge, Leaving};
 use super::super::situations::Situation;
 use super::super::world::World;
+use super::Owner;
 use super::observer::Valid;
 use std::collections::BTreeMap;
 use tollgate_core::base::ids::{AskNo, Boot, Units};
@@ -12,10 +13,10 @@ use tollgate_core::base::ids::{AskNo, Boot, Units};
 /// An edge may use its shares for this long after it has sent a keepalive that was answered.
 const TRUSTS_MS: u64 = 5000;
 
-/// The valid shares of one edge, by customer.
+/// The valid shares of one edge.
 #[derive(Default, PartialEq, Eq)]
 pub(in super::super) struct Holdings {
-    valid: BTreeMap<usize, Valid>,
+    valid: BTreeMap<Owner, Valid>,
     /// The contact under which it has permits.
     contacts: BTreeMap<usize, usize>,
 }
@@ -53,7 +54,8 @@ impl World {
         let is_in_contact = edge.is_in_contact(now);
         let mut passed_at = None;
         for ask in grants.iter().filter(|_| has_rate) {
-            passed_at = passed_at.max(self.watch.follow(now, customer, *ask));
+            let owner = self.scenario.shares.owner(check);
+            passed_at = passed_at.max(self.watch.follow(now, owner, *ask));
             self.reach(Situation::IssuerAsked);
         }
         let uses_share = has_permit || (has_rate && passed_at.is_none());
@@ -73,16 +75,16 @@ impl World {
     fn holdings(&mut self, number: usize) -> Holdings {
         let (mut holdings, edge) = (Holdings::default(), &mut self.edges[number]);
         for (account, reading) in edge.at(self.now).iter().flat_map(|it| it.shares()) {
-            let Some((customer, is_rate)) = catalog::divided_in(account) else {
+            let Some((owner, is_rate)) = catalog::divided_in(account) else {
                 continue;
             };
-            let valid = holdings.valid.entry(customer).or_default();
+            let valid = holdings.valid.entry(owner).or_default();
             if is_rate {
                 (valid.refill, valid.caps) =
                     (reading.share.refill.units_per_hour(), reading.share.cap);
             } else {
                 valid.permits = reading.share.cap;
-                holdings.contacts.insert(customer, reading.contact);
+                holdings.contacts.insert(owner.0, reading.contact);
             }
         }
         // A share that is gone may also have been lowered to nothing, which is no overrun.
@@ -100,7 +102,7 @@ impl World {
             permit.contact = permit.contact.filter(|_| permit.contact == contact);
             *in_use.entry(permit.customer).or_default() += u64::from(permit.contact.is_some());
         }
-        for (customer, valid) in &mut holdings.valid {
+        for ((customer, _), valid) in holdings.valid.iter_mut().filter(|(it, _)| it.1 == 0) {
             valid.permits = valid
                 .permits
                 .max(in_use.get(customer).copied().unwrap_or(0));
@@ -120,28 +122,45 @@ impl World {
         if !self.scenario.shares.is_on() {
             return;
         }
-        let mut sums = vec![Valid::default(); self.scenario.shares.limits.len()];
+        let mut sums = BTreeMap::<Owner, Valid>::new();
         for number in 0..self.edges.len() {
-            self.edges[number].seen.shares = self.holdings(number);
+            let holdings = self.holdings(number);
+            self.note_busy_and_quiet(number, &holdings);
+            self.edges[number].seen.shares = holdings;
             // An edge that is closing admits nothing, and the ledger may have forgotten it.
             let edge = Some(&self.edges[number]).filter(|it| it.leaving != Leaving::Closing);
-            for (customer, valid) in edge.iter().flat_map(|it| &it.seen.shares.valid) {
-                sums[*customer].refill += valid.refill;
-                sums[*customer].caps += valid.caps;
-                sums[*customer].permits += valid.permits;
+            for (owner, valid) in edge.iter().flat_map(|it| &it.seen.shares.valid) {
+                let sum = sums.entry(*owner).or_default();
+                sum.refill += valid.refill;
+                sum.caps += valid.caps;
+                sum.permits += valid.permits;
             }
         }
-        for (customer, valid) in sums.into_iter().enumerate() {
-            self.watch.see(self.now, customer, valid);
-        }
+        self.watch.see(self.now, &sums);
         if let Some((customer, check, text)) = self.watch.take_broken() {
             self.truth.fail(check, None, format!("c{customer}: {text}"));
         }
     }
 
+    /// Notes that the user who comes in bursts has got a share, or has given it back.
+    fn note_busy_and_quiet(&mut self, number: usize, holdings: &Holdings) {
+        if !self.scenario.shares.per_user {
+            return;
+        }
+        let has_share = |it: &Holdings| it.valid.get(&(0, 0)).is_some_and(|it| it.refill > 0);
+        match (
+            has_share(&self.edges[number].seen.shares),
+            has_share(holdings),
+        ) {
+            (false, true) => self.reach(Situation::SubjectBusy),
+            (true, false) if self.scenario.is_calm() => self.reach(Situation::SubjectQuiet),
+            _ => {}
+        }
+    }
+
     /// True if some edge has a share of a customer's rate or permits.
     pub(in super::super) fn has_shares(&self, customer: usize) -> bool {
-        (self.edges.iter()).any(|edge| edge.seen.shares.valid.contains_key(&customer))
+        (self.edges.iter()).any(|edge| edge.seen.shares.valid.keys().any(|it| it.0 == customer))
     }
 
     /// P2: an edge counts the requests that go on after their share has become void.

@@ -21,6 +21,7 @@ pub(super) use observer::Limits;
 pub(super) use usable::Usable;
 pub(super) use watch::Watch;
 
+use super::check::Check;
 use super::rng::Rng;
 
 /// Rates per second that a customer draws from, and permits.
@@ -61,7 +62,12 @@ pub(super) struct Setup {
     /// The plan of a scripted run in TOML, and whether its rate refunds its burst after a crash.
     plan: String,
     pub(super) refunds: bool,
+    /// True if the rates count per user.
+    pub(super) per_user: bool,
 }
+
+/// A customer, and the user that has a rate of its own. That is 0 for any other limit.
+pub(super) type Owner = (usize, usize);
 
 impl Setup {
     /// In half of the seeds.
@@ -85,12 +91,18 @@ impl Setup {
             limits: (0..customers).map(|_| limits(&mut rng)).collect(),
             // Longer than a contact lives without keepalives, too.
             lasts_ms: rng.pick(&[100, 1000, 4000, 9000]),
+            per_user: Rng::stream(seed, "subjects").chance(400),
             ..Self::default()
         }
     }
 
     pub(super) fn is_on(&self) -> bool {
         !self.limits.is_empty()
+    }
+
+    /// Whose rate a check counts against.
+    pub(super) fn owner(&self, check: &Check) -> Owner {
+        (check.customer, if self.per_user { check.user } else { 0 })
     }
 
     /// Other limits for a customer, of the same kinds.

@@ -6,11 +6,12 @@ use super::super::situations::Situation;
 use super::super::wire::Asker;
 use super::super::world::{Event, World};
 use tollgate_core::base::ids::Boot;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::planted;
 use tollgate_core::protocol::command::Command;
-use tollgate_core::protocol::message::{NodeMessage, Shares, SharesOutcome};
+use tollgate_core::protocol::message::{NoRoom, NodeMessage, Shares, SharesOutcome};
 use tollgate_core::shares::divider::{Divider, View};
 
 impl World {
@@ -43,6 +44,7 @@ impl World {
             confirmed: node.confirmation.newest(node.ledger.index()),
         };
         what(divider, mono, &view);
+        let turned_away: Vec<_> = std::iter::from_fn(|| divider.poll_no_room()).collect();
         let mut told = Vec::new();
         while let Some(shares) = divider.poll() {
             told.push(shares);
@@ -78,6 +80,9 @@ impl World {
         if counts.contacts_ended > 0 {
             self.reach(Situation::ContactLost);
         }
+        for no_room in turned_away {
+            self.tell_no_room(number, no_room);
+        }
         for shares in told {
             self.tell_shares(number, shares);
         }
@@ -92,6 +97,7 @@ impl World {
                 Command::HandOver(all) if all.iter().any(|buckets| !buckets.lines.is_empty()) => {
                     self.reach(Situation::BucketsHandedOver);
                 }
+                Command::HandOverSubjects(_) => self.reach(Situation::SubjectsHandedOver),
                 _ => {}
             }
             self.propose(number, Asker::Nobody, command);
@@ -103,6 +109,10 @@ impl World {
         if self.start_of(Actor::Node(number)) == Some(start) {
             self.divide(number, Divider::handle_timeout);
         }
+    }
+
+    pub(in super::super) fn tell_no_room(&mut self, number: usize, no_room: NoRoom) {
+        self.send_to_boot(number, no_room.boot, NodeMessage::NoRoom(Tagged(no_room)));
     }
 
     fn tell_shares(&mut self, number: usize, shares: Shares) {

@@ -14,6 +14,7 @@ use super::Limits;
 use super::clients::{Call, Tally};
 use tollgate_core::base::ids::Boot;
 use tollgate_core::model::share::Share;
+use tollgate_core::model::subject_memory::SubjectBudgets;
 use tollgate_core::protocol::command::Command;
 use tollgate_core::shares::divider::Divider;
 
@@ -26,6 +27,8 @@ pub enum Limit {
     RefundedRate(u64, u64),
     /// The same for each user. The observer does not judge this one.
     RatePerUser(u64, u64),
+    /// The same where the observer judges, so that all checks must be those of the user 0.
+    RateOfOneUser(u64, u64),
     /// The number of permits, and how many ms a request lasts, give or take a half.
     Permits(u64, u64),
 }
@@ -67,13 +70,17 @@ impl Cluster {
         let fields = match limit {
             Limit::Rate(per_hour, burst) => rate(per_hour, burst, "per = 'license'"),
             Limit::RefundedRate(per_hour, burst) => rate(per_hour, burst, "after_crash = 'refund'"),
-            Limit::RatePerUser(per_hour, burst) => rate(per_hour, burst, "per = 'user'"),
+            Limit::RatePerUser(per_hour, burst) | Limit::RateOfOneUser(per_hour, burst) => {
+                rate(per_hour, burst, "per = 'user'")
+            }
             Limit::Permits(permits, _) => format!("name = 'permits', permits = {permits}"),
         };
         let mut limits = Limits::default();
         match limit {
             Limit::Permits(permits, ms) => (limits.permits, shares.lasts_ms) = (permits, ms),
-            Limit::Rate(rate, burst) | Limit::RefundedRate(rate, burst) => {
+            Limit::Rate(rate, burst)
+            | Limit::RefundedRate(rate, burst)
+            | Limit::RateOfOneUser(rate, burst) => {
                 (limits.rate, limits.burst) = (rate, burst);
             }
             Limit::RatePerUser(..) => {}
@@ -160,6 +167,13 @@ impl Cluster {
     pub fn divider(&self, node: usize) -> &Divider {
         let divider = self.world.nodes[node].divider.as_ref();
         divider.expect("the node is down")
+    }
+
+    /// Sets the bytes that a running node may spend on the subjects of rates, and on those of quotas.
+    pub fn set_subject_budgets(&mut self, node: usize, budgets: SubjectBudgets) {
+        let node = &mut self.world.nodes[node];
+        (node.divider.iter_mut()).for_each(|it| it.set_subject_budget(budgets.rates));
+        (node.issuer.iter_mut()).for_each(|it| it.set_subject_budget(budgets.quotas));
     }
 
     /// Runs until an edge has just sent its keepalives.

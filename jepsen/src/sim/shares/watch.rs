@@ -1,8 +1,10 @@
-//! [`Watch`] keeps one observer for each customer's rate and permits, and passes it the events of
-//! the run.
+//! [`Watch`] keeps one observer for each customer's rate and permits, or for each user's rate, and passes
+//! it the events of the run.
 
 use super::super::catalog;
+use super::super::terms::USERS;
 use super::super::world::World;
+use super::Owner;
 use super::observer::{Limits, MS, Observer, Valid};
 use std::collections::{BTreeMap, BTreeSet};
 use tollgate_core::base::ids::{AskNo, Boot, Units};
@@ -16,7 +18,8 @@ pub(in super::super) type Broken = (usize, &'static str, String);
 /// milliseconds.
 #[derive(Default)]
 pub(in super::super) struct Watch {
-    customers: Vec<Observer>,
+    /// By [`Owner`].
+    customers: Vec<Vec<Observer>>,
     /// Whether each customer has a rate.
     has_rate: Vec<bool>,
     /// When issuers granted the asks of checks.
@@ -27,12 +30,12 @@ pub(in super::super) struct Watch {
 
 impl Watch {
     /// Limits of a customer are committed.
-    fn limit(&mut self, now: u64, customer: usize, limits: Limits) {
+    fn limit(&mut self, now: u64, customer: usize, limits: Limits, users: usize) {
         match self.customers.get_mut(customer) {
-            Some(observer) => observer.limit(now * MS, limits),
+            Some(all) => all.iter_mut().for_each(|it| it.limit(now * MS, limits)),
             // They are set up in their order, before anybody can ask.
             None => {
-                self.customers.push(Observer::new(limits));
+                (self.customers).push((0..users).map(|_| Observer::new(limits)).collect());
                 self.has_rate.push(limits.rate > 0);
             }
         }
@@ -40,16 +43,16 @@ impl Watch {
 
     /// A customer's slot has another issuer. A rate that `refunds` may then get another burst.
     pub(in super::super) fn takeover(&mut self, now: u64, customer: usize, refunds: bool) {
-        if let Some(observer) = self.customers.get_mut(customer) {
+        for observer in self.customers.get_mut(customer).into_iter().flatten() {
             observer.takeover(now * MS);
             observer.refunded_bursts += u64::from(refunds);
         }
     }
 
     /// Units of a customer's rate were admitted, and count at this time.
-    pub(in super::super) fn pass(&mut self, at: u64, customer: usize, units: Units) {
+    pub(in super::super) fn pass(&mut self, at: u64, (customer, user): Owner, units: Units) {
         if units > 0 && self.has_rate.get(customer) == Some(&true) {
-            self.customers[customer].pass(at * MS, units);
+            self.customers[customer][user].pass(at * MS, units);
         }
     }
 
@@ -61,9 +64,14 @@ impl Watch {
     }
 
     /// An edge admits a check with a grant, which must be recent and unused. Returns when it was made.
-    pub(super) fn follow(&mut self, now: u64, customer: usize, ask: (Boot, AskNo)) -> Option<u64> {
+    pub(super) fn follow(
+        &mut self,
+        now: u64,
+        (customer, user): Owner,
+        ask: (Boot, AskNo),
+    ) -> Option<u64> {
         let (observer, decided) = (
-            &mut self.customers[customer],
+            &mut self.customers[customer][user],
             self.decided.get(&ask).copied(),
         );
         if let Some(at) = decided {
@@ -73,18 +81,21 @@ impl Watch {
         decided
     }
 
-    /// What all edges together may use now of a customer's limits.
-    pub(super) fn see(&mut self, now: u64, customer: usize, valid: Valid) {
-        if let Some(observer) = self.customers.get_mut(customer) {
-            observer.see(now * MS, valid);
+    /// What all edges together may use now.
+    pub(super) fn see(&mut self, now: u64, valid: &BTreeMap<Owner, Valid>) {
+        for (customer, all) in self.customers.iter_mut().enumerate() {
+            for (user, observer) in all.iter_mut().enumerate() {
+                let valid = valid.get(&(customer, user)).copied();
+                observer.see(now * MS, valid.unwrap_or_default());
+            }
         }
     }
 
     /// The first check that broke.
     pub(in super::super) fn take_broken(&mut self) -> Option<Broken> {
         let customers = self.customers.iter_mut().enumerate();
-        let mut broken = customers.filter_map(|(customer, observer)| {
-            let (check, text) = observer.broken.take()?;
+        let mut broken = customers.filter_map(|(customer, all)| {
+            let (check, text) = all.iter_mut().find_map(|it| it.broken.take())?;
             Some((customer, check, text))
         });
         broken.next()
@@ -104,7 +115,12 @@ impl World {
             let change = catalog::change_of(admin);
             if change.is_some_and(|(key, _)| self.watch.changes.insert(key)) {
                 for (customer, limits) in catalog::divided_by(admin) {
-                    self.watch.limit(self.now, customer, limits);
+                    let users = if self.scenario.shares.per_user {
+                        USERS
+                    } else {
+                        1
+                    };
+                    self.watch.limit(self.now, customer, limits, users);
                 }
             }
         }

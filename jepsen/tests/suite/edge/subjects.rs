@@ -1,9 +1,16 @@
 //! Tests of limits per user and per address.
 
-use super::acme::{Acme, by, from, quota, rate};
+use super::acme::{Acme, Request, by, count, from, quota, rate};
 use std::net::{IpAddr, Ipv4Addr};
+use tollgate_core::ledger::accounts::cardinality::SUBJECT_ROW_BYTES;
+use tollgate_core::model::subject_memory::SubjectBudgets;
+use tollgate_core::shares::divider::BARE_BUCKET_BYTES;
 use tollgate_edge::Edge;
 use tollgate_edge::Reason::{self, QuotaExceeded, RateLimited};
+
+fn address(key: Request, number: u32) -> Request {
+    from(key, Ipv4Addr::from_bits(0x0a00_0000 + number))
+}
 
 #[test]
 fn users_of_one_key_have_limits_of_their_own_and_share_the_keys() {
@@ -92,4 +99,69 @@ fn a_flood_of_addresses_leaves_nothing_behind_also_while_the_cluster_is_away() {
     acme.allow(0, regular, 1);
     assert_eq!(acme.bill(1), admitted as u64 + 1);
     assert_eq!(acme.settled().len(), 1, "no address has a row");
+}
+
+#[test]
+fn a_quiet_address_leaves_nothing_at_its_edge() {
+    let (mut acme, key) = Acme::start(1, &[rate("pace", "100/min", 100).with("per", "ip")]);
+    for batch in 0..60 {
+        let reasons = acme.check_all((0..200).map(|it| address(key, batch * 200 + it)));
+        assert_eq!(count(&reasons, Reason::Ok), 200);
+    }
+    acme.run_for(3000);
+    assert_eq!(acme.status(0).subjects, 0);
+    assert!(acme.rate_accounts() <= 1);
+    assert_eq!(acme.bill(1), 12_000);
+}
+
+#[test]
+fn a_first_check_takes_one_round_trip_whatever_its_limits() {
+    const ONE_WAY_MS: u64 = 40;
+    let per_ip = |limit: super::acme::Limit| limit.with("per", "ip");
+    let (mut acme, key) = Acme::start(
+        1,
+        &[
+            per_ip(rate("second", "10/s", 10)),
+            per_ip(quota("day", 100)),
+            per_ip(rate("minute", "100/min", 100)),
+            rate("user", "5/s", 5).with("per", "user"),
+        ],
+    );
+    acme.allow(0, address(by(key, "first"), 0), 1);
+    acme.set_distance(ONE_WAY_MS);
+    let began = acme.now();
+    acme.allow(0, address(by(key, "anna"), 1), 1);
+    let took_ms = acme.now() - began;
+    assert!(
+        (2 * ONE_WAY_MS..4 * ONE_WAY_MS).contains(&took_ms),
+        "{took_ms} ms"
+    );
+}
+
+#[test]
+fn a_full_table_serves_known_addresses_and_tells_new_ones_the_truth() {
+    let budgets = SubjectBudgets {
+        rates: 2 * 200 * BARE_BUCKET_BYTES,
+        quotas: 2 * 200 * SUBJECT_ROW_BYTES,
+    };
+    for limit in [rate("each", "3/h", 3), quota("each", 3)] {
+        let limit = limit.with("per", "ip");
+        let (mut acme, key) = Acme::start(1, std::slice::from_ref(&limit));
+        (0..3).for_each(|node| acme.set_subject_budgets(node, budgets));
+        let reasons: Vec<_> = (0..300)
+            .map(|it| acme.check(0, address(key, it)).reason)
+            .collect();
+        let (admitted, turned_away) = (
+            count(&reasons, Reason::Ok),
+            count(&reasons, Reason::Unavailable),
+        );
+        assert!((100..=201).contains(&admitted), "{admitted}");
+        assert_eq!(admitted + turned_away, 300);
+        assert_eq!(acme.exhaust(&[0], address(key, 0)).0, 2);
+
+        acme.set_limits(&[limit.with("on_unavailable", "allow")]);
+        assert_eq!(acme.check(0, address(key, 300)).reason, Reason::Emergency);
+        assert_eq!(acme.bill(1), admitted as u64 + 3);
+        assert!(acme.settled().len() <= 201);
+    }
 }

@@ -15,6 +15,7 @@ mod recalled;
 mod restarts;
 mod safety;
 mod saturated;
+mod subjects;
 mod traffic;
 
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! Checks that every planted fault of rates and permits makes the observer see a broken promise, in a
 //! scenario or in one of the simulator's seeds. `--nocapture` shows which check catches each, and when.
 
-use super::{handover, safety};
+use super::{handover, safety, subjects};
 use std::panic::catch_unwind;
 use tollgate_core::planted;
 use tollgate_jepsen::sim;
@@ -37,6 +37,8 @@ fn scenario_of(fault: &str) -> fn(u64) {
         "late_buckets_inherited_whole" => handover::late,
         "buckets_of_any_epoch_inherited" => handover::skipped,
         "buckets_inherited_full" => handover::at_random,
+        "quiet_subject_forgotten" => subjects::busy_then_quiet,
+        "quiet_subjects_not_handed_over" => subjects::moved,
         _ => random,
     }
 }

@@ -6,6 +6,9 @@ use crate::base::number;
 use crate::model::rate::Rate;
 use crate::model::window::Window;
 
+/// A rate that may refuse everybody for longer than this after a crash gets a warning.
+const LOCKOUT_MAX_S: u64 = 10;
+
 impl CatalogFile {
     /// Describes each likely mistake in a file that is valid, with the path of its field.
     #[must_use]
@@ -13,8 +16,10 @@ impl CatalogFile {
         let mut warnings = Vec::new();
         for (at, plan) in self.plan.iter().enumerate() {
             for (limit, entry) in plan.limit.iter().enumerate() {
-                let warning = small_burst(entry);
-                warnings.extend(warning.map(|text| format!("plan[{at}].limit[{limit}]: {text}")));
+                let found = small_burst(entry)
+                    .into_iter()
+                    .chain(slow_after_crash(entry));
+                warnings.extend(found.map(|text| format!("plan[{at}].limit[{limit}]: {text}")));
             }
         }
         warnings
@@ -46,4 +51,19 @@ fn small_burst(limit: &LimitEntry) -> Option<String> {
     Some(format!(
         "rate = \"{text}\" has no burst, so it admits only {burst} at once. To admit {count} at once, add burst = {count}{quota}"
     ))
+}
+
+/// By default, a node's crash empties every bucket, and nobody passes until the first unit has come.
+fn slow_after_crash(limit: &LimitEntry) -> Option<String> {
+    let (Some(Field::Text(text)), None) = (&limit.rate, &limit.after_crash) else {
+        return None;
+    };
+    let seconds = 3600_u64.div_ceil(text.parse::<Rate>().ok()?.units_per_hour().max(1));
+    let is_enforced = limit.shadow != Some(Field::Flag(true));
+    (is_enforced && seconds > LOCKOUT_MAX_S).then(|| {
+        format!(
+            "after a node's crash, rate = \"{text}\" refuses everybody for {seconds} s. Add after_crash = \"refund\" to \
+             start with full buckets, or after_crash = \"forfeit\" to accept that"
+        )
+    })
 }

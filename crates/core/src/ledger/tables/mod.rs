@@ -19,7 +19,7 @@ pub mod delivery;
 pub(super) mod earlier_sessions;
 pub mod events;
 pub mod expiry;
-mod handed_over;
+pub(crate) mod handed_over;
 pub mod key_activity;
 pub(super) mod kinds;
 mod pepper;

@@ -105,6 +105,10 @@ impl TableLayer {
                 expected = epoch;
             });
             if epoch == expected {
+                if epoch > Epoch(0) && self.slot_entry(slot).owner.is_none() {
+                    // Only a restore takes the owner away. No backup has the levels of buckets.
+                    self.hand_over_full(slot, epoch);
+                }
                 self.set_owner(slot, epoch.next(), assign.node, assign.boot);
                 assigned.push((slot, epoch.next()));
             }

@@ -16,8 +16,9 @@
 //! boot may surrender only what it was granted. This bounds the harm that an edge can do by
 //! overstating the units it carries.
 
-use crate::base::ids::{Boot, LeaseNo, Units};
+use crate::base::ids::{Boot, Epoch, LeaseNo, Units};
 use crate::base::time::Mono;
+use crate::ledger::accounts::Row;
 use crate::model::account::AccountId;
 use crate::planted::planted;
 use crate::protocol::command::PositionLine;
@@ -288,6 +289,14 @@ pub(super) enum LeaseMatch {
     Ended(Units, Units),
 }
 
+/// The units that a row says were acquired and returned under an epoch.
+fn totals(row: Option<&Row>, epoch: Epoch) -> (Units, Units) {
+    row.map_or((0, 0), |row| {
+        let returned = row.returned_under(epoch).unwrap_or(0);
+        (row.acquired_under(epoch), returned)
+    })
+}
+
 impl Book {
     /// Creates a book for an account that has `before` units outstanding under earlier epochs.
     pub(super) fn new(before: Units) -> Self {
@@ -295,6 +304,49 @@ impl Book {
             before,
             ..Self::default()
         }
+    }
+
+    /// Creates a book in place of one that was forgotten in this epoch. The units that it had acquired
+    /// are gone, and no opening up to the `forgotten` number of its boot can surrender any again.
+    pub(super) fn resume(row: &Row, epoch: Epoch, forgotten: &BTreeMap<Boot, LeaseNo>) -> Self {
+        let (acquired, returned) = totals(Some(row), epoch);
+        let closed = |lease_no| Closed {
+            lease_no,
+            carried: 0,
+            granted_total: 0,
+            surrendered_total: 0,
+            awaited: false,
+        };
+        let mut book = Self {
+            acquired,
+            returned,
+            returned_known: returned,
+            gone: i128::from(acquired).saturating_sub(returned.into()),
+            closed: forgotten
+                .iter()
+                .map(|(boot, no)| (*boot, closed(*no)))
+                .collect(),
+            ..Self::new(row.out)
+        };
+        planted!(forgotten_book_resumed_at_zero, {
+            book = Self::new(row.out);
+        });
+        book
+    }
+
+    /// True if the book is unused, no units are outstanding, and the replica's `row` has its totals.
+    pub(super) fn is_settled(&self, row: Option<&Row>, epoch: Epoch) -> bool {
+        self.is_unused()
+            && self.available == 0
+            && row.is_none_or(|row| row.out == 0)
+            && totals(row, epoch) == (self.acquired, self.returned)
+            // Only a book that has acquired units is resumed, so no other may have taken any back.
+            && (self.acquired > 0 || (self.granted, self.returned) == (0, 0))
+    }
+
+    /// The number of the last opening that has ended, for each boot.
+    pub(super) fn closed_openings(&self) -> impl Iterator<Item = (Boot, LeaseNo)> {
+        self.closed.iter().map(|(boot, it)| (*boot, it.lease_no))
     }
 
     /// Finds or opens the row of a line, and moves the units that the line surrenders to the pool.

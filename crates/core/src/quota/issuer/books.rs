@@ -3,9 +3,13 @@
 //! A book is kept for its whole epoch and window even if the account is no longer used, so most
 //! books are idle. Storing them separately keeps lookups and periodic maintenance of the active
 //! books fast. It does not affect any answer.
+//!
+//! There can be millions of users and addresses, so the book of such a subject is forgotten once none
+//! of its units are outstanding. The ledger's row then has all that a new book needs.
 
 use super::book::Book;
-use crate::base::ids::Units;
+use crate::base::ids::{Boot, Epoch, LeaseNo, Units};
+use crate::ledger::accounts::Row;
 use crate::model::account::AccountId;
 use std::collections::BTreeMap;
 
@@ -22,6 +26,8 @@ pub(super) struct SlotBooks {
     /// How many idle books have a reserve, and the sum of those reserves.
     reserves: usize,
     reserved: Units,
+    /// For each boot, the highest lease number that a forgotten book had closed.
+    forgotten: BTreeMap<Boot, LeaseNo>,
 }
 
 impl SlotBooks {
@@ -53,12 +59,48 @@ impl SlotBooks {
         self.active.get_mut(account)
     }
 
-    /// Returns the book of an account. If there is none, it is created with `out` units of earlier
-    /// epochs.
-    pub(super) fn open(&mut self, account: &AccountId, out: Units) -> &mut Book {
+    /// Returns the book of an account. If there is none, it is created from the account's `row`.
+    pub(super) fn open(
+        &mut self,
+        account: &AccountId,
+        row: Option<&Row>,
+        epoch: Epoch,
+    ) -> &mut Book {
         self.wake(account);
         let book = self.active.entry(account.clone());
-        book.or_insert_with(|| Book::new(out))
+        book.or_insert_with(|| match row {
+            Some(row) if account.names_a_caller() && row.acquired_under(epoch) > 0 => {
+                Book::resume(row, epoch, &self.forgotten)
+            }
+            _ => Book::new(row.map_or(0, |row| row.out)),
+        })
+    }
+
+    /// Forgets the unused book of a subject if it [is settled](Book::is_settled). Returns true if it did.
+    pub(super) fn forget_settled(
+        &mut self,
+        account: &AccountId,
+        row: Option<&Row>,
+        epoch: Epoch,
+    ) -> bool {
+        let book = self
+            .active
+            .get(account)
+            .filter(|_| account.names_a_caller());
+        let Some(book) = book.filter(|book| book.is_settled(row, epoch)) else {
+            return false;
+        };
+        for (boot, lease_no) in book.closed_openings() {
+            let highest = self.forgotten.entry(boot).or_default();
+            *highest = lease_no.max(*highest);
+        }
+        self.active.remove(account);
+        true
+    }
+
+    /// Forgets the lease numbers of boots that will never send another message.
+    pub(super) fn forget_boots(&mut self, is_gone: impl Fn(&Boot) -> bool) {
+        self.forgotten.retain(|boot, _| !is_gone(boot));
     }
 
     fn wake(&mut self, account: &AccountId) {

@@ -79,7 +79,7 @@ impl Issuer {
             };
             let slot_book = &mut deposed.slot_book;
             let watermark = slot_book.watermarks.entry(boot).or_default();
-            let book = slot_book.accounts.open(&line.account, row.out);
+            let book = (slot_book.accounts).open(&line.account, Some(row), part.epoch);
             book.take_line(now, boot, line, watermark);
             self.return_deposed_pool(now, ledger, slot, &line.account);
         }

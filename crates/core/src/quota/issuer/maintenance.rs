@@ -89,8 +89,11 @@ impl Issuer {
         }
         match self.slots.get_mut(&slot) {
             Some(slot_book) if is_unused && returns_at.is_none() => {
-                slot_book.accounts.mark_idle(account);
-                self.rounds.note_idle(ledger, account);
+                let (books, row) = (&mut slot_book.accounts, ledger.account(account));
+                if !books.forget_settled(account, row, slot_book.epoch) {
+                    books.mark_idle(account);
+                    self.rounds.note_idle(ledger, account);
+                }
             }
             _ => self.rounds.note_active(ledger, account),
         }
@@ -147,6 +150,7 @@ impl Issuer {
             looked_at = looked_at.saturating_add(slot_book.watermarks.len());
             let fenced = |boot: &Boot| ledger.edge_boot(*boot) == EdgeBoot::Fenced;
             slot_book.watermarks.retain(|boot, _| !fenced(boot));
+            slot_book.accounts.forget_boots(fenced);
         }
         self.counts.looked_at = self.counts.looked_at.saturating_add(looked_at as u64);
     }

@@ -33,13 +33,15 @@ use crate::base::time::Mono;
 use crate::ledger::accounts::windows::WindowState;
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::model::account::AccountId;
+use crate::model::subject_memory::SubjectBudgets;
 use crate::protocol::command::{
     LINES_MAX, LineOutcome, Position, PositionLine, PositionOutcome, PositionReply,
 };
 use crate::protocol::message::{
-    AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, Recall, SlotAnswer, SlotLease,
-    SlotOutcome,
+    AnswerLine, Held, Lease, LeaseAnswer, LeaseLine, LeaseState, NoRoom, Recall, SlotAnswer,
+    SlotLease, SlotOutcome,
 };
+use crate::protocol::no_room::TurnedAway;
 use book::{Book, LeaseMatch};
 use books::SlotBooks;
 use deposed::Deposed;
@@ -160,6 +162,9 @@ pub struct Issuer {
     watermarks_from: Option<Slot>,
     /// The number of fenced boots when that removal last began.
     watermarks_fenced: u64,
+    /// The bytes that the ledger's rows of subjects may take.
+    subject_budget: u64,
+    turned_away: TurnedAway,
     counts: IssuerStats,
 }
 
@@ -194,8 +199,21 @@ impl Issuer {
             losses: LossCounter::default(),
             watermarks_from: None,
             watermarks_fenced: 0,
+            subject_budget: SubjectBudgets::default().quotas,
+            turned_away: TurnedAway::default(),
             counts: IssuerStats::default(),
         }
+    }
+
+    /// Sets the bytes that the ledger's rows of subjects may take. Beyond them, no units are leased to
+    /// a new subject.
+    pub fn set_subject_budget(&mut self, bytes: u64) {
+        self.subject_budget = bytes;
+    }
+
+    /// Returns the next list of subjects for which there was no room.
+    pub fn poll_no_room(&mut self) -> Option<NoRoom> {
+        self.turned_away.pop()
     }
 
     /// Counts since the start.
@@ -661,8 +679,17 @@ impl Issuer {
             self.request_tick(now);
             return Some(bare(LeaseState::Pending));
         }
-        let limit = ledger.limit(&line.account);
         let slot_book = self.slots.get_mut(&slot)?;
+        if window == WindowState::Open
+            && !line.closing
+            && ledger.lacks_room_for(&line.account, self.subject_budget)
+            && slot_book.accounts.get(&line.account).is_none()
+        {
+            // A refusal would say that the quota is used up.
+            self.turned_away.push(boot, &line.account);
+            return Some(bare(LeaseState::Pending));
+        }
+        let limit = ledger.limit(&line.account);
         let row = ledger.account(&line.account);
         // The outstanding units of a window that is over lapse, so they are not taken back.
         let may_return = window == WindowState::Open && row.is_some_and(|row| row.out > 0);
@@ -679,9 +706,7 @@ impl Issuer {
         }
         let watermark = slot_book.watermarks.entry(boot).or_default();
         // A replica that has applied this epoch knows all units that earlier epochs acquired.
-        let book = slot_book
-            .accounts
-            .open(&line.account, row.map_or(0, |row| row.out));
+        let book = (slot_book.accounts).open(&line.account, row, slot_book.epoch);
         let ended = |granted_total, surrendered_total| AnswerLine {
             granted_total,
             surrendered_total,

@@ -118,12 +118,12 @@ impl Issuer {
 
     fn acquire_reserve(&mut self, now: Mono, ledger: &Ledger, account: &AccountId) {
         let (slot, units) = (account.slot(), reserve::half(self.reserve(ledger, account)));
-        let Some(books) = self.slots.get_mut(&slot).map(|slot| &mut slot.accounts) else {
+        let Some(slot_book) = self.slots.get_mut(&slot) else {
             return;
         };
+        let (books, epoch) = (&mut slot_book.accounts, slot_book.epoch);
         if units > 0 && books.get(account).is_none() {
-            let out = ledger.account(account).map_or(0, |row| row.out);
-            books.open(account, out).asked = Some((units, now));
+            books.open(account, ledger.account(account), epoch).asked = Some((units, now));
             self.propose(slot, account);
             self.note_busy(slot, account);
         }

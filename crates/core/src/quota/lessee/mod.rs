@@ -244,6 +244,7 @@ impl<C: LesseeCell> Lessee<C> {
         let counted = self.counted.get(&account.slot());
         let counted_no = counted.map_or(LeaseNo(0), |(_, lease_no)| *lease_no);
         let mut row = LeasedAccount::new(now, cell, self.let_go_no.max(counted_no));
+        row.may_be_one_off = account.names_a_caller();
         if let Some(resolved) = resolved {
             row.offer(resolved);
         }
@@ -327,6 +328,16 @@ impl<C: LesseeCell> Lessee<C> {
             && let Some(at) = row.due_at()
         {
             self.unsent.insert(account.clone(), at);
+        }
+    }
+
+    /// Stops asking for units of an account for which its issuer has no room.
+    pub fn handle_no_room(&mut self, account: &AccountId) {
+        if let Some(row) = self.rows.get_mut(account) {
+            row.stop_waiting();
+            if row.due_at().is_none() {
+                self.unsent.remove(account);
+            }
         }
     }
 

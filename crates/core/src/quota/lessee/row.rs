@@ -109,6 +109,9 @@ pub(super) struct LeasedAccount<C> {
     unused_ms: u64,
     /// True if the cell is low, and is refilled with the next periodic request.
     awaits_refill: bool,
+    /// True for a user or address that has not come back for more units. Most never do, and a refill
+    /// would cost one commit to lease it and another to return it.
+    pub(super) may_be_one_off: bool,
     refusal: Option<(Refusal, Revision)>,
     sent_at: Option<Mono>,
     /// No request of this opening is sent before this time.
@@ -146,6 +149,7 @@ impl<C: LesseeCell> LeasedAccount<C> {
             used_at: now,
             unused_ms: 0,
             awaits_refill: false,
+            may_be_one_off: false,
             refusal: None,
             sent_at: None,
             quiet_until: Mono(0),
@@ -271,6 +275,7 @@ impl<C: LesseeCell> LeasedAccount<C> {
             return false;
         }
         self.closing = false;
+        self.may_be_one_off &= self.cell.used() == 0;
         let need_total = self.granted_seen.saturating_add(missing);
         if need_total > self.need_total {
             self.need_total = need_total;
@@ -717,7 +722,7 @@ impl<C: LesseeCell> LeasedAccount<C> {
         if ahead && now.since_ms(self.used_at) >= self.idle_ms() && !self.closing {
             return self.surrender_unused();
         }
-        if self.demand == 0 && !is_refill_due {
+        if self.may_be_one_off || (self.demand == 0 && !is_refill_due) {
             return 0;
         }
         let free = self.cell.free();

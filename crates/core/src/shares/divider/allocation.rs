@@ -13,6 +13,7 @@
 //! has.
 
 use super::asks::{CentralQueue, RETRY_MS};
+use super::bare::Bare;
 use super::contacts::EdgeContacts;
 use super::mode::{Mode, SATURATED_PER_HOUR_MIN};
 use super::refunds::Refunds;
@@ -88,7 +89,7 @@ pub(super) enum Start {
     Unknown,
     /// The level was handed over, or the limit has no refunds.
     Settled,
-    /// The bucket was filled, so nothing that is handed over may be added.
+    /// The bucket was filled, or may have been, so nothing that is handed over may be added.
     Full,
 }
 
@@ -114,8 +115,8 @@ pub(super) struct Allocation {
     is_news: bool,
     /// Counts how often an edge was served, which orders edges for fairness.
     served: u64,
-    /// When this common account last served a caller that had no account of its own.
-    crowded_at: Option<Mono>,
+    /// True once an edge has stated a demand or a share.
+    has_shared: bool,
     /// When the buckets of earlier limits would be full. If the account were forgotten sooner, it
     /// would come back with a second burst.
     full_at: Mono,
@@ -143,11 +144,52 @@ impl Allocation {
             divided_at: None,
             is_news: false,
             served: 0,
-            crowded_at: None,
+            has_shared: false,
             full_at: Mono(0),
             start: Start::Unknown,
             due: None,
         }
+    }
+
+    /// Creates the allocation of a subject that was a bare bucket.
+    pub(super) fn from_bare(now: Mono, bound: Bound, bare: Bare) -> Self {
+        Self {
+            own: bare.bucket(bound.whole()),
+            empty_until: now,
+            full_at: bare.full_at,
+            start: Start::Full,
+            ..Self::new(now, None, bound)
+        }
+    }
+
+    /// Turns a [quiet](Self::is_quiet) rate into a bare bucket, and the grants that may yet be refunded.
+    pub(super) fn into_bare(mut self, now: Mono) -> (Bare, Refunds) {
+        self.resize_own_bucket(now);
+        (Bare::new(now, self.own, self.full_at), self.asks.refunds)
+    }
+
+    /// True if no check waits, and no edge holds or wants a share.
+    pub(super) fn is_quiet(&self, now: Mono) -> bool {
+        self.asks.is_empty() && self.rows.values().all(|row| row.needs_nothing(now))
+    }
+
+    /// True for a rate whose level may differ from that of an account which was never seen.
+    pub(super) fn is_used_rate(&self) -> bool {
+        let is_used = self.served > 0 || self.has_shared || self.full_at > Mono(0);
+        is_used && matches!(self.bound, Bound::Rate { .. })
+    }
+
+    /// True once it is decided at which level the bucket starts its epoch.
+    pub(super) fn has_started(&self) -> bool {
+        self.start != Start::Unknown
+    }
+
+    pub(super) fn has_shared(&self) -> bool {
+        self.has_shared
+    }
+
+    pub(super) fn whole(&self) -> Share {
+        self.bound.whole()
     }
 
     /// Starts the central bucket, because the epoch has opened. It is empty unless the account is new.
@@ -254,6 +296,7 @@ impl Allocation {
 
     /// Handles an edge's report of its demand and of the share it holds.
     pub(super) fn hear(&mut self, now: Mono, boot: Boot, line: &DemandLine) {
+        self.has_shared = true;
         let cost = self.possible(line.cost);
         let row = self.rows.entry(boot).or_default();
         row.verify(line);
@@ -329,23 +372,20 @@ impl Allocation {
         self.asks.push(now, boot, ask)
     }
 
-    /// Refunds a check that the central bucket served but that did not pass.
-    pub(super) fn take_back(&mut self, now: Mono, ask: (Boot, AskNo)) {
+    /// Refunds a check that the central bucket served but that did not pass. `earlier` has the grants
+    /// from before the account was last a bare bucket.
+    pub(super) fn take_back(
+        &mut self,
+        now: Mono,
+        ask: (Boot, AskNo),
+        earlier: Option<&mut Refunds>,
+    ) {
         let rate = self.bound.whole().refill;
-        let parts = self.asks.refunds.take_back(now, rate, ask);
+        let parts = match (self.asks.refunds.take_back(now, rate, ask), earlier) {
+            (0, Some(earlier)) => earlier.take_back(now, rate, ask),
+            (parts, _) => parts,
+        };
         self.own.put_parts(now, parts);
-    }
-
-    /// Serves a caller that has no account of its own from the central bucket, without waiting. If
-    /// there are too few units, returns the milliseconds until a retry.
-    pub(super) fn serve_at_once(&mut self, now: Mono, cost: Units) -> Option<u64> {
-        self.resize_own_bucket(now);
-        if self.own.take(now, cost.max(1)) {
-            self.crowded_at = Some(now);
-            return None;
-        }
-        let wait_ms = self.own.ms_until(now, cost).unwrap_or(RETRY_MS);
-        Some(wait_ms.max(1))
     }
 
     /// Estimates what a rate has outside the share of the asking edge, in fractions of a unit.
@@ -367,11 +407,6 @@ impl Allocation {
         Some(sum.parts(now))
     }
 
-    /// When [`Self::serve_at_once`] last served a check.
-    pub(super) fn crowded_at(&self) -> Option<Mono> {
-        self.crowded_at
-    }
-
     /// The cost to size shares for. A check that can never pass counts as 1.
     fn possible(&self, cost: Units) -> Units {
         if cost > self.bound.whole().cap {
@@ -389,6 +424,7 @@ impl Allocation {
         share: Share,
         is_open: bool,
     ) -> bool {
+        self.has_shared = true;
         let row = self.rows.entry(boot).or_default();
         if !is_open && !row.holds() {
             row.adopt(now, contact, share);

@@ -46,6 +46,10 @@ pub(super) struct CentralQueue {
 }
 
 impl CentralQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     /// Queues an ask and ignores repeats. If its edge has too many waiting, the oldest one is
     /// dropped without an answer. If the account has too many waiting, the ask is refused at once,
     /// because without an answer the edge would consider this node unreachable and might let the

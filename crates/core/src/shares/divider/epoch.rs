@@ -9,8 +9,9 @@
 //! earlier shares must have expired. The edge may still be using them under its contact with the
 //! previous issuer.
 
-use super::allocation::{Allocation, Start};
-use crate::base::ids::{Epoch, Rev, SessionId};
+use super::allocation::Allocation;
+use super::bare::BareBuckets;
+use crate::base::ids::{Epoch, Rev, SessionId, Slot};
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
 use crate::model::account::AccountId;
@@ -31,6 +32,10 @@ const BEGINNING_MS: u64 = 250;
 /// slowly to serve checks without it. This is half of an edge's default `cold_deadline`, so that a
 /// check still gets its answer in time after a crash, when no bucket comes.
 const SLOW_BEGINNING_MS: u64 = 1000;
+
+/// How long rates wait for the rest of a handover whose first part has come. The levels of millions of
+/// subjects take seconds to pass through the log.
+const LONG_HANDOVER_MS: u64 = 15_000;
 
 /// How long after a node applies a log entry every share granted without knowledge of that entry
 /// has expired. This is the lifetime of another node's confirmation plus that of a share.
@@ -71,6 +76,8 @@ pub(super) struct EpochState {
     /// `None` if the epoch opens only by timeout.
     awaited: Option<Awaited>,
     pub(super) accounts: BTreeMap<AccountId, Allocation>,
+    /// The quiet subjects, by the common account of their rate.
+    pub(super) quiet: BTreeMap<AccountId, BareBuckets>,
     /// The revision of the last share that was sent.
     pub(super) last_rev: Rev,
 }
@@ -95,6 +102,7 @@ impl EpochState {
             filled_ms: 0,
             awaited,
             accounts: BTreeMap::new(),
+            quiet: BTreeMap::new(),
             last_rev: Rev(0),
         }
     }
@@ -126,10 +134,28 @@ impl EpochState {
         !self.has_inherited && now.since_ms(self.since) < SLOW_BEGINNING_MS
     }
 
-    /// Creates the allocation for a new account. The bucket of a user or address starts empty at
-    /// the time when the limit's common account last served a caller, so that no caller gets two
-    /// bursts. If the common account has been forgotten, its bucket was full, and the new one would
-    /// be too. The bucket of an owner that was created during this epoch starts full.
+    /// True if the checks of an allocation should wait, because its level may yet be handed over.
+    pub(super) fn awaits_levels(
+        &self,
+        now: Mono,
+        ledger: &Ledger,
+        slot: Slot,
+        allocation: &Allocation,
+    ) -> bool {
+        self.is_beginning(now)
+            || (self.is_beginning_for_slow_rates(now) && allocation.starts_slowly())
+            || self.is_receiving(now, ledger, slot)
+    }
+
+    /// True if the previous issuer has begun to hand its buckets over, and they have not been added.
+    pub(super) fn is_receiving(&self, now: Mono, ledger: &Ledger, slot: Slot) -> bool {
+        !self.has_inherited
+            && now.since_ms(self.since) < LONG_HANDOVER_MS
+            && ledger.is_handing_over(slot, self.epoch)
+    }
+
+    /// Creates the allocation for an account that is not tracked. Its bucket has been filling since the
+    /// epoch opened, or starts full if its owner was created during this epoch.
     pub(super) fn new_allocation(
         &self,
         now: Mono,
@@ -137,22 +163,13 @@ impl EpochState {
         account: &AccountId,
         bound: Bound,
     ) -> Allocation {
-        let crowded_at = self.crowded_at(account);
-        let mut allocation = Allocation::new(now, self.opened.max(crowded_at), bound);
-        if crowded_at.is_some() {
-            allocation.start = Start::Settled;
-        } else if ledger.is_created_after(account, self.index) {
+        let mut allocation = Allocation::new(now, self.opened, bound);
+        if ledger.is_created_after(account, self.index) {
             allocation.start_full(now);
         } else if self.filled_ms > 0 {
             allocation.inherit(now, allocation.filled_in(self.filled_ms), 0);
         }
         allocation
-    }
-
-    /// The last time that this user or address may have been served from the common account.
-    pub(super) fn crowded_at(&self, account: &AccountId) -> Option<Mono> {
-        let common = account.names_a_caller().then(|| account.common())?;
-        self.accounts.get(&common)?.crowded_at()
     }
 
     /// Records that a session has declared all its shares from earlier epochs.

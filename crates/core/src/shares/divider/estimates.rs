@@ -4,6 +4,7 @@
 //! that. Quotas are answered here too, because their reservations are counted like permits. No
 //! grant depends on anything in this module.
 
+use super::allocation::Allocation;
 use super::{Divider, View};
 use crate::base::ids::{Boot, Rev, Units};
 use crate::base::time::Mono;
@@ -110,7 +111,10 @@ impl Divider {
                     Some(allocation) => allocation.estimate(now, boot, ask),
                     // A question alone does not make the issuer track an account.
                     None => {
-                        let mut untracked = state.new_allocation(now, view.ledger, account, bound);
+                        let mut untracked = match state.bare(now, account, bound.whole()) {
+                            Some(bare) => Allocation::from_bare(now, bound, bare),
+                            None => state.new_allocation(now, view.ledger, account, bound),
+                        };
                         untracked.refund_lost_burst(now, view.ledger, account);
                         untracked.estimate(now, boot, ask)
                     }

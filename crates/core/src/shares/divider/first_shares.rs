@@ -63,10 +63,12 @@ impl Divider {
             return None;
         };
         let state = self.slots.get(&account.slot())?;
-        if state.opened.is_none() || !view.holds(now) || state.is_beginning_for_slow_rates(now) {
+        let is_early = state.is_beginning_for_slow_rates(now)
+            || state.is_receiving(now, view.ledger, account.slot());
+        if state.opened.is_none() || !view.holds(now) || is_early {
             return None;
         }
-        self.allocation(now, view, account)?;
+        self.allocation(now, view, account).ok()?;
         let state = self.slots.get_mut(&account.slot())?;
         let allocation = state.accounts.get_mut(account)?;
         allocation.set_bound(now, Some(bound));

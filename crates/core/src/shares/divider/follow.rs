@@ -1,14 +1,16 @@
 //! Updates the divider when the replica changes or time passes: slots move, limits change, epochs
 //! open and contacts expire.
 
+use super::allocation::NO_RATE;
 use super::epoch::{AWAITED_MAX, EpochState};
 use super::{Divider, Timers, View};
 use crate::base::ids::{SessionId, Slot};
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
-use crate::model::account::Environment;
+use crate::model::account::{AccountId, Environment};
 use crate::planted::planted;
 use crate::protocol::message::Route;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -31,7 +33,10 @@ impl Divider {
                 self.to_hand_over.push(now, ledger, slot, &mut state);
                 for (account, mut allocation) in state.accounts {
                     self.timers.put(&account, &mut allocation, None);
-                    self.cardinality.leave(&account);
+                    self.subjects.leave(&account);
+                }
+                for (rate, buckets) in state.quiet {
+                    self.subjects.leave_all(rate, &buckets);
                 }
             }
             if is_mine {
@@ -61,36 +66,32 @@ impl Divider {
         (sessions.len() <= AWAITED_MAX).then(|| sessions.into())
     }
 
-    /// Schedules a visit to the accounts of customers whose limits may have changed.
-    pub(super) fn follow_limits(&mut self, now: Mono, ledger: &Ledger) {
-        let revision = ledger.catalog().revision();
-        if revision == self.revision_seen {
+    /// Schedules a visit to the accounts of customers whose limits may have changed, and gives their
+    /// bare buckets the new limits.
+    pub(super) fn follow_limits(&mut self, now: Mono, view: &View<'_>) {
+        let catalog = view.ledger.catalog();
+        if catalog.revision() == self.revision_seen {
             return;
         }
-        let changed = ledger.catalog().customers_changed_since(self.revision_seen);
-        self.revision_seen = revision;
-        let timers = &mut self.timers;
-        let Some(customers) = changed else {
-            for state in self.slots.values_mut() {
-                for (account, allocation) in &mut state.accounts {
-                    timers.put(account, allocation, Some(now));
-                }
+        let changed = catalog.customers_changed_since(self.revision_seen);
+        self.revision_seen = catalog.revision();
+        let mut follow = |state: &mut EpochState, prefix: &str| {
+            for (account, allocation) in with_prefix(&mut state.accounts, prefix) {
+                self.timers.put(account, allocation, Some(now));
             }
-            return;
+            for (rate, buckets) in with_prefix(&mut state.quiet, prefix) {
+                buckets.set_whole(now, (view.bounds)(rate).unwrap_or(NO_RATE).whole());
+            }
+        };
+        let Some(customers) = changed else {
+            return self.slots.values_mut().for_each(|state| follow(state, ""));
         };
         for customer in &customers {
             let Some(state) = self.slots.get_mut(&Slot::of(customer.as_str())) else {
                 continue;
             };
             for environment in [Environment::Live, Environment::Test] {
-                let theirs = format!("{environment}/{customer}/");
-                let from = (Bound::Included(theirs.as_str()), Bound::Unbounded);
-                let accounts = state.accounts.range_mut::<str, _>(from);
-                for (account, allocation) in
-                    accounts.take_while(|(account, _)| account.as_str().starts_with(&theirs))
-                {
-                    timers.put(account, allocation, Some(now));
-                }
+                follow(state, &format!("{environment}/{customer}/"));
             }
         }
     }
@@ -144,4 +145,13 @@ pub(super) fn open(timers: &mut Timers, now: Mono, ledger: &Ledger, state: &mut 
             timers.put(account, allocation, Some(now));
         }
     }
+}
+
+/// The entries whose accounts begin with `prefix`.
+fn with_prefix<'m, T>(
+    map: &'m mut BTreeMap<AccountId, T>,
+    prefix: &str,
+) -> impl Iterator<Item = (&'m AccountId, &'m mut T)> {
+    let entries = map.range_mut::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+    entries.take_while(move |(account, _)| account.as_str().starts_with(prefix))
 }

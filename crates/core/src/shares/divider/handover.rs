@@ -11,97 +11,127 @@
 //! `docs/internals/rates.md` gives the full argument.
 
 use super::allocation::{Allocation, NO_RATE, Start};
+use super::bare::{Bare, BareBuckets};
 use super::epoch::EpochState;
 use super::{Divider, View};
 use crate::base::ids::{Epoch, Slot};
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
+use crate::ledger::tables::handed_over::{Levels, SUBJECT_LINES_MAX};
 use crate::model::account::AccountId;
+use crate::model::rate::Bucket;
 use crate::model::share::{least_by_another, most_by_another};
 use crate::planted::planted;
-use crate::protocol::command::{BucketLine, Buckets, Command};
-use std::collections::{BTreeSet, VecDeque};
+use crate::protocol::command::{BucketLine, Buckets, Command, SubjectBuckets, SubjectLine};
+use crate::protocol::version::CLUSTER_VERSION_5;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The largest size of one command, which holds about 400 rates.
 const COMMAND_BYTES_MAX: usize = 32 * 1024;
-/// The most bytes that wait to be handed over. That is about 100,000 rates, in half as many
-/// commands as a node may have in flight. A slot that does not fit is not handed over at all. An
-/// account without a line would look unused, or get a second burst from its limit's common bucket.
+/// The most bytes of named rates that wait to be handed over. That is about 100,000 rates, in half as
+/// many commands as a node may have in flight. A slot that does not fit is not handed over at all,
+/// because an account without a line would look unused.
 const LEAVING_BYTES_MAX: usize = 256 * COMMAND_BYTES_MAX;
 /// An upper bound on the encoded size of a slot without its lines, and of a line without its
 /// account id.
 const NUMBERS_BYTES: usize = 32;
+/// The most quiet subjects in one command. Each takes up to 27 bytes, and usually 17.
+const COMMAND_SUBJECTS_MAX: usize = 1024;
 
-/// The buckets of lost slots that have not been proposed yet, in parts with their sizes in bytes.
+/// The buckets of lost slots that have not been proposed yet.
 #[derive(Default)]
-pub(super) struct ToHandOver(VecDeque<(usize, Buckets)>);
+pub(super) struct ToHandOver {
+    /// The parts with named rates, and their sizes in bytes. They go first, so that a slot with many
+    /// subjects does not hold up the others.
+    named: VecDeque<(usize, Buckets)>,
+    subjects: VecDeque<SubjectBuckets>,
+}
 
 impl ToHandOver {
     /// Queues the buckets of a slot after this node has applied the end of its epoch.
     pub(super) fn push(&mut self, now: Mono, ledger: &Ledger, slot: Slot, state: &mut EpochState) {
-        let (filled_ms, lines) = match (state.opened, state.to_inherit(ledger, slot)) {
-            (Some(opened), _) => state.buckets(now, opened),
+        let mut levels = match (state.opened, state.to_inherit(ledger, slot)) {
+            (Some(opened), _) => state.levels(now, opened),
             // This epoch granted nothing, so it passes on what it would have inherited.
-            (None, Some((filled_ms, lines))) => (filled_ms, lines.to_vec()),
+            (None, Some(levels)) => levels.clone(),
             (None, None) => return,
         };
-        let mut parts = vec![(NUMBERS_BYTES, Vec::new())];
-        for line in lines {
-            let more = line.account.as_str().len().saturating_add(NUMBERS_BYTES);
-            match parts.last_mut() {
-                Some((bytes, lines)) if bytes.saturating_add(more) <= COMMAND_BYTES_MAX => {
-                    *bytes = bytes.saturating_add(more);
-                    lines.push(line);
-                }
-                _ => parts.push((more.saturating_add(NUMBERS_BYTES), vec![line])),
-            }
+        planted!(quiet_subjects_not_handed_over, {
+            levels.subjects.clear();
+        });
+        let waiting = self.subjects.iter().map(|part| part.lines.len());
+        let fits = waiting.fold(levels.subject_lines(), usize::saturating_add) <= SUBJECT_LINES_MAX;
+        if levels.subject_lines() > 0 && !(fits && ledger.cluster_version() >= CLUSTER_VERSION_5) {
+            // These subjects get no line, so a bucket without one must start empty.
+            (levels.filled_ms, levels.subjects) = (0, BTreeMap::new());
         }
-        let waiting = self.0.iter().map(|(bytes, _)| bytes);
-        let bytes: usize = waiting.chain(parts.iter().map(|(bytes, _)| bytes)).sum();
-        let count = u16::try_from(parts.len()).ok();
+        let named = in_parts(levels.lines);
+        let waiting = self.named.iter().map(|(bytes, _)| bytes);
+        let bytes: usize = waiting.chain(named.iter().map(|(bytes, _)| bytes)).sum();
+        let subjects = levels.subjects.iter().flat_map(|(rate, lines)| {
+            let chunks = lines.chunks(COMMAND_SUBJECTS_MAX);
+            chunks.map(move |lines| (rate, lines))
+        });
+        let count = u16::try_from(named.len().saturating_add(subjects.clone().count())).ok();
         let Some(count) = count.filter(|_| bytes <= LEAVING_BYTES_MAX) else {
             return;
         };
-        let epoch = state.epoch;
-        for (part, (bytes, lines)) in (0..count).zip(parts) {
-            let part = (part, count);
-            self.0.push_back((
-                bytes,
-                Buckets {
-                    slot,
-                    epoch,
-                    filled_ms,
-                    part,
-                    lines,
-                },
-            ));
+        let (epoch, mut parts) = (state.epoch, (0..count).map(|part| (part, count)));
+        for ((bytes, lines), part) in named.into_iter().zip(parts.by_ref()) {
+            let buckets = Buckets {
+                slot,
+                epoch,
+                filled_ms: levels.filled_ms,
+                part,
+                lines,
+            };
+            self.named.push_back((bytes, buckets));
+        }
+        for ((rate, lines), part) in subjects.zip(parts) {
+            self.subjects.push_back(SubjectBuckets {
+                rate: rate.clone(),
+                epoch,
+                part,
+                lines: lines.to_vec(),
+            });
         }
     }
 
-    /// As many parts as fit into a command.
+    /// The next command, with as many parts as fit.
     pub(super) fn pop(&mut self) -> Option<Command> {
         let (mut slots, mut room) = (Vec::new(), COMMAND_BYTES_MAX);
-        while let Some(rest) = self
-            .0
-            .front()
-            .and_then(|(bytes, _)| room.checked_sub(*bytes))
+        while let Some(rest) = (self.named.front()).and_then(|(bytes, _)| room.checked_sub(*bytes))
         {
             room = rest;
-            slots.extend(self.0.pop_front().map(|(_, buckets)| buckets));
+            slots.extend(self.named.pop_front().map(|(_, buckets)| buckets));
         }
-        (!slots.is_empty()).then_some(Command::HandOver(slots))
+        if !slots.is_empty() {
+            return Some(Command::HandOver(slots));
+        }
+        let subjects = self.subjects.pop_front()?;
+        Some(Command::HandOverSubjects(Box::new(subjects)))
     }
 }
 
+/// Divides lines into at least one part, each with its size in bytes.
+fn in_parts(lines: Vec<BucketLine>) -> Vec<(usize, Vec<BucketLine>)> {
+    let mut parts = vec![(NUMBERS_BYTES, Vec::new())];
+    for line in lines {
+        let more = line.account.as_str().len().saturating_add(NUMBERS_BYTES);
+        match parts.last_mut() {
+            Some((bytes, lines)) if bytes.saturating_add(more) <= COMMAND_BYTES_MAX => {
+                *bytes = bytes.saturating_add(more);
+                lines.push(line);
+            }
+            _ => parts.push((more.saturating_add(NUMBERS_BYTES), vec![line])),
+        }
+    }
+    parts
+}
+
 impl EpochState {
-    /// Returns [`Buckets::filled_ms`] and the lines for an epoch that has opened.
-    fn buckets(&mut self, now: Mono, opened: Mono) -> (u64, Vec<BucketLine>) {
-        let crowded = self.accounts.values().filter_map(Allocation::crowded_at);
-        let filled_ms = match crowded.max() {
-            // Callers that were served from a common bucket have no line.
-            Some(at) => least_by_another(now.since_ms(at)),
-            None => least_by_another(now.since_ms(opened)).saturating_add(self.filled_ms),
-        };
+    /// What is left of the rates of an epoch that has opened.
+    fn levels(&mut self, now: Mono, opened: Mono) -> Levels {
         let lines = self
             .accounts
             .iter_mut()
@@ -114,27 +144,38 @@ impl EpochState {
                     kept_ms,
                 })
             });
-        (filled_ms, lines.collect())
+        let subjects = self.quiet.iter();
+        Levels {
+            filled_ms: least_by_another(now.since_ms(opened)).saturating_add(self.filled_ms),
+            lines: lines.collect(),
+            subjects: (subjects.map(|(rate, it)| (rate.clone(), it.lines(now)))).collect(),
+        }
     }
 
     /// The buckets of the previous epoch, if they have arrived and were not added yet.
-    pub(super) fn to_inherit<'l>(
-        &self,
-        ledger: &'l Ledger,
-        slot: Slot,
-    ) -> Option<(u64, &'l [BucketLine])> {
+    pub(super) fn to_inherit<'l>(&self, ledger: &'l Ledger, slot: Slot) -> Option<&'l Levels> {
+        static FULL: Levels = Levels::FULL;
         if self.has_inherited {
             return None;
         }
         planted!(buckets_inherited_full, {
             if ledger.handed_over(slot, self.epoch).is_some() {
-                return Some((u64::MAX, &[]));
+                return Some(&FULL);
             }
         });
-        match ledger.handed_over(slot, self.epoch) {
-            Some(left) => Some(left),
-            // Nothing was granted before the first epoch.
-            None => (self.epoch == Epoch(1)).then_some((u64::MAX, &[])),
+        // Nothing was granted before the first epoch.
+        let first = (self.epoch == Epoch(1)).then_some(&FULL);
+        ledger.handed_over(slot, self.epoch).or(first)
+    }
+}
+
+impl Allocation {
+    /// Adds the level that the previous issuer had left, `late_ms` after this epoch has opened.
+    fn take_over(&mut self, now: Mono, (parts, kept_ms): (u64, u64), late_ms: u64) {
+        self.keep_until(now.plus_ms(most_by_another(kept_ms)));
+        self.inherit(now, parts, late_ms);
+        if self.start == Start::Unknown {
+            self.start = Start::Settled;
         }
     }
 }
@@ -156,8 +197,7 @@ impl Divider {
         let Some(state) = self.slots.get_mut(&slot) else {
             return;
         };
-        let (Some(opened), Some((filled_ms, lines))) =
-            (state.opened, state.to_inherit(view.ledger, slot))
+        let (Some(opened), Some(levels)) = (state.opened, state.to_inherit(view.ledger, slot))
         else {
             return;
         };
@@ -173,41 +213,69 @@ impl Divider {
             bounds: &bounds,
             ..*view
         };
-        let have_room = lines.iter().all(|line| {
-            line.account.slot() == slot && self.allocation(now, view, &line.account).is_some()
-        });
+        // The levels are taken whatever the budget says, for the same reason.
+        let mut served = BTreeSet::new();
+        for line in levels.lines.iter().filter(|it| it.account.slot() == slot) {
+            if let Ok(allocation) = self.allocation_if(true, now, view, &line.account)
+                && served.insert(line.account.clone())
+            {
+                allocation.take_over(now, (line.parts, line.kept_ms), late_ms);
+            }
+        }
+        for (rate, lines) in &levels.subjects {
+            let times = (now, opened, late_ms);
+            served.extend(self.inherit_subjects(times, view, rate, lines));
+        }
         let Some(state) = self.slots.get_mut(&slot) else {
             return;
         };
         for (account, allocation) in &mut state.accounts {
             self.timers.put(account, allocation, Some(now));
-        }
-        // Inherit all lines or none, for the same reason as in `LEAVING_BYTES_MAX`.
-        if !have_room {
-            return;
-        }
-        let crowded = state
-            .accounts
-            .keys()
-            .filter(|account| state.crowded_at(account).is_some());
-        let mut served: BTreeSet<_> = crowded.cloned().collect();
-        for line in lines {
-            if let Some(allocation) = state.accounts.get_mut(&line.account) {
-                allocation.keep_until(now.plus_ms(most_by_another(line.kept_ms)));
-                if served.insert(line.account.clone()) {
-                    allocation.inherit(now, line.parts, late_ms);
-                    if allocation.start == Start::Unknown {
-                        allocation.start = Start::Settled;
-                    }
-                }
-            }
-        }
-        for (account, allocation) in &mut state.accounts {
             if !served.contains(account) {
-                allocation.inherit(now, allocation.filled_in(filled_ms), late_ms);
+                allocation.inherit(now, allocation.filled_in(levels.filled_ms), late_ms);
             }
         }
-        state.filled_ms = filled_ms.saturating_sub(late_ms);
+        state.filled_ms = levels.filled_ms.saturating_sub(late_ms);
         self.counts.inherited = self.counts.inherited.saturating_add(1);
+    }
+
+    /// Adds the quiet subjects of the rate with this common account. Returns the accounts of those that
+    /// have an allocation already.
+    fn inherit_subjects(
+        &mut self,
+        (now, opened, late_ms): (Mono, Mono, u64),
+        view: &View<'_>,
+        rate: &AccountId,
+        lines: &[SubjectLine],
+    ) -> Vec<AccountId> {
+        let Some(state) = self.slots.get_mut(&rate.slot()) else {
+            return Vec::new();
+        };
+        let subjects = state.accounts.iter_mut();
+        let subjects = subjects.filter(|(it, _)| it.names_a_caller() && it.common() == *rate);
+        let mut tracked: BTreeMap<_, _> = subjects.map(|it| (it.0.subject_hash(), it)).collect();
+        let whole = (view.bounds)(rate).unwrap_or(NO_RATE).whole();
+        let came = whole.refill.units_per_hour().saturating_mul(late_ms);
+        let mut served = Vec::new();
+        let inherited = lines.iter().filter_map(|line| {
+            if let Some((account, allocation)) = tracked.remove(&line.subject) {
+                allocation.take_over(now, (line.parts, line.kept_ms), late_ms);
+                served.push(account.clone());
+                return None;
+            }
+            let mut bucket = Bucket::empty(opened, whole.refill, whole.cap);
+            bucket.put_parts(now, line.parts.saturating_sub(came));
+            let kept_until = now.plus_ms(most_by_another(line.kept_ms));
+            Some((line.subject, Bare::new(now, bucket, kept_until)))
+        });
+        let buckets = (state.quiet.entry(rate.clone())).or_insert_with(|| BareBuckets::new(whole));
+        self.subjects.change(now, (rate, buckets), |buckets| {
+            buckets.set_whole(now, whole);
+            buckets.inherit(now, inherited);
+        });
+        if buckets.due.is_none() {
+            state.quiet.remove(rate);
+        }
+        served
     }
 }

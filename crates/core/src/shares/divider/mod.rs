@@ -21,11 +21,12 @@
 //!
 //! `allocation.rs` keeps the sum of all shares within the limit. An account is visited only when
 //! something changes (`tick.rs`). It is forgotten once no edge holds a share, none has mentioned it
-//! for a minute, and its bucket is full. `cardinality.rs` bounds the number of per-user and per-address accounts.
+//! for a minute, and its bucket is full. A quiet user or address is only a bare bucket meanwhile
+//! (`subjects.rs`).
 
 mod allocation;
 mod asks;
-mod cardinality;
+mod bare;
 mod contacts;
 mod epoch;
 mod estimates;
@@ -38,26 +39,28 @@ mod mode;
 mod outbox;
 mod refunds;
 mod row;
+mod subjects;
 mod targets;
 mod tick;
 mod timers;
 
 pub use asks::{ACCOUNT_ASKS_MAX, ASK_WAIT_MS};
-pub use cardinality::{CALLERS_MAX, CUSTOMER_CALLERS_MAX};
+pub use bare::BARE_BUCKET_BYTES;
+pub use subjects::ALLOCATION_BYTES;
 
 use crate::base::ids::{Boot, ContactNo, Epoch, NodeId, Revision, SessionId, Slot};
 use crate::base::time::{Mono, Received, Sent};
 use crate::ledger::{EdgeBoot, Ledger};
 use crate::model::account::AccountId;
-use crate::model::share::{Bound, CONFIRMATION_TTL_MS, SHARE_LINES_MAX, Share};
+use crate::model::share::{Bound, CONFIRMATION_TTL_MS, SHARE_LINES_MAX, SUBJECT_IDLE_MS, Share};
 use crate::planted::planted;
 use crate::protocol::command::Command;
 use crate::protocol::message::{
-    AskAnswer, Demand, DemandLine, Rejoin, Rejoined, ShareLine, Shares, SharesOutcome, SlotDemand,
-    Standing,
+    AskAnswer, Demand, DemandLine, NoRoom, Rejoin, Rejoined, ShareLine, Shares, SharesOutcome,
+    SlotDemand, Standing,
 };
+use crate::protocol::no_room::TurnedAway;
 use allocation::{Allocation, VisitInputs};
-use cardinality::CardinalityLimit;
 use contacts::EdgeContacts;
 use epoch::EpochState;
 use estimates::InUse;
@@ -67,6 +70,7 @@ use liveness::EdgeLiveness;
 use mode::Mode;
 use outbox::DividerOutbox;
 use std::collections::{BTreeMap, BTreeSet};
+use subjects::{Subjects, Untracked};
 use timers::Timers;
 
 /// The most accounts visited in one call of [`Divider::handle_timeout`].
@@ -106,8 +110,6 @@ pub struct DividerStats {
     pub unused: u64,
     /// Contacts that ended.
     pub contacts_ended: u64,
-    /// Checks that used the common account because there were too many users or addresses.
-    pub crowded: u64,
     /// Times that a rate became saturated.
     pub used_up: u64,
     /// Times that the shares of a rate were recalled.
@@ -139,7 +141,8 @@ pub struct Divider {
     beginning: BTreeSet<Slot>,
     /// The log index at which all of those were last found open.
     opened_at: Option<u64>,
-    cardinality: CardinalityLimit,
+    subjects: Subjects,
+    turned_away: TurnedAway,
     in_use: InUse,
     timers: Timers,
     outbox: DividerOutbox,
@@ -161,7 +164,8 @@ impl Divider {
             slots: BTreeMap::new(),
             beginning: BTreeSet::new(),
             opened_at: None,
-            cardinality: CardinalityLimit::default(),
+            subjects: Subjects::default(),
+            turned_away: TurnedAway::default(),
             in_use: InUse::default(),
             timers: Timers::default(),
             outbox: DividerOutbox::default(),
@@ -177,7 +181,7 @@ impl Divider {
         self.counts
     }
 
-    /// The number of accounts that are tracked.
+    /// The number of accounts that have an allocation.
     #[must_use]
     pub fn accounts(&self) -> usize {
         self.slots.values().map(|state| state.accounts.len()).sum()
@@ -253,7 +257,7 @@ impl Divider {
     /// confirmation may have changed.
     pub fn handle_applied(&mut self, now: Mono, view: &View<'_>) {
         self.follow_routes(now, view);
-        self.follow_limits(now, view.ledger);
+        self.follow_limits(now, view);
         self.open_epochs(now, view);
     }
 
@@ -262,6 +266,7 @@ impl Divider {
         self.handle_applied(now, view);
         self.future_epoch.forget(now);
         self.in_use.sweep(now);
+        self.sweep(now);
         self.end_contacts(now, view);
         let misses = !self.slots.is_empty() && view.holds(now);
         self.liveness.call(now, view.ledger, &self.contacts, misses);
@@ -282,10 +287,17 @@ impl Divider {
         }
     }
 
-    /// When the next account is due for a visit.
+    /// When the next account is due for a visit, or bare buckets are to be swept.
     #[must_use]
     pub fn next_due(&self) -> Option<Mono> {
-        self.timers.next()
+        let due = [self.timers.next(), self.subjects.next_sweep()];
+        due.into_iter().flatten().min()
+    }
+
+    /// Returns the next list of subjects for which there was no room. Send these before the messages
+    /// of [`Divider::poll`], which tell the same checks to ask again.
+    pub fn poll_no_room(&mut self) -> Option<NoRoom> {
+        self.turned_away.pop()
     }
 
     /// Returns the next message to send to an edge.
@@ -318,19 +330,12 @@ impl Divider {
             if line.is_farewell() || line.is_return() {
                 self.acknowledge_farewell(now, boot, (part.slot, part.epoch), line);
             }
-            if line.void && line.demand == 0 && !self.has(&line.account) {
-                // The edge holds and wants nothing, and the account is not tracked.
-                continue;
-            }
-            if let Some(allocation) = self.allocation(now, view, &line.account) {
-                allocation.hear(now, boot, line);
+            if self.hear(now, view, boot, line) {
                 touched.insert(&line.account);
             }
         }
         for (account, ask) in part.unused.iter().filter(|(account, _)| takes(account)) {
-            let state = self.slots.get_mut(&part.slot);
-            if let Some(allocation) = state.and_then(|state| state.accounts.get_mut(account)) {
-                allocation.take_back(now, (boot, *ask));
+            if self.take_back(now, view, account, (boot, *ask)) {
                 self.counts.unused = self.counts.unused.saturating_add(1);
                 touched.insert(account);
             }
@@ -341,20 +346,28 @@ impl Divider {
         planted!(absent_edge_served_when_it_asks, {
             is_present = true;
         });
-        let mut crowded = BTreeSet::new();
         for ask in part
             .asks
             .iter()
             .filter(|ask| is_present && takes(&ask.account))
         {
-            if let Some(allocation) = self.allocation(now, view, &ask.account) {
-                let refused = allocation.ask(now, boot, ask);
-                touched.insert(&ask.account);
-                if let Some(answer) = refused {
-                    self.answer(now, boot, (part.slot, part.epoch), answer);
+            let answer = match self.allocation(now, view, &ask.account) {
+                Ok(allocation) => {
+                    touched.insert(&ask.account);
+                    allocation.ask(now, boot, ask)
                 }
-            } else {
-                crowded.extend(self.ask_common(now, view, boot, ask));
+                Err(Untracked::NoRoom) => {
+                    self.turned_away.push(boot, &ask.account);
+                    Some(AskAnswer {
+                        number: ask.number,
+                        retry_ms: Some(AskAnswer::ASK_AGAIN),
+                        lacked: false,
+                    })
+                }
+                Err(Untracked::NoLimit) => None,
+            };
+            if let Some(answer) = answer {
+                self.answer(now, boot, (part.slot, part.epoch), answer);
             }
         }
         if let Some(rejoin) = &part.rejoin
@@ -370,9 +383,36 @@ impl Divider {
                 self.inherit(now, view, part.slot);
             }
         }
-        for account in touched.into_iter().chain(&crowded) {
+        for account in touched {
             self.visit(now, view, account);
         }
+    }
+
+    /// Passes a line about an edge's demand to its account. Returns false if it was ignored.
+    fn hear(&mut self, now: Mono, view: &View<'_>, boot: Boot, line: &DemandLine) -> bool {
+        let account = &line.account;
+        let known = self.find(account);
+        if line.void && line.demand == 0 && known.is_none() {
+            // The edge holds and wants nothing, and the account has no allocation.
+            return false;
+        }
+        if account.names_a_caller()
+            && !known.is_some_and(Allocation::has_shared)
+            && !self.subjects.has_room_for_shares(account)
+            && matches!((view.bounds)(account), Some(Bound::Rate { .. }))
+        {
+            // The subject's checks keep asking.
+            return false;
+        }
+        match self.allocation(now, view, account) {
+            Ok(allocation) => allocation.hear(now, boot, line),
+            Err(Untracked::NoRoom) => {
+                self.turned_away.push(boot, account);
+                return false;
+            }
+            Err(Untracked::NoLimit) => return false,
+        }
+        true
     }
 
     /// Tells an edge that its share is back, so that it stops repeating its farewell or its return.
@@ -409,7 +449,7 @@ impl Divider {
             .is_some_and(|state| state.opened.is_some());
         let mut held = Vec::with_capacity(rejoin.held.len());
         for (account, share) in &rejoin.held {
-            let lives = if let Some(allocation) = self.allocation(now, view, account) {
+            let lives = if let Ok(allocation) = self.allocation(now, view, account) {
                 allocation.adopt(now, (boot, contact), *share, is_open)
             } else {
                 // This share is not tracked, and its limit may come back before it expires.
@@ -428,29 +468,8 @@ impl Divider {
         self.outbox.lines(boot, (slot, epoch), contact).rejoined = Some(rejoined);
     }
 
-    fn has(&self, account: &AccountId) -> bool {
-        let state = self.slots.get(&account.slot());
-        state.is_some_and(|state| state.accounts.contains_key(account))
-    }
-
-    /// Finds or creates the allocation of an account. Returns `None` if the account is new and has
-    /// no limit, or is a user or address for which there is no room.
-    fn allocation(
-        &mut self,
-        now: Mono,
-        view: &View<'_>,
-        account: &AccountId,
-    ) -> Option<&mut Allocation> {
-        let state = self.slots.get_mut(&account.slot())?;
-        if !state.accounts.contains_key(account) {
-            let bound = (view.bounds)(account)?;
-            if !self.cardinality.admit(account) {
-                return None;
-            }
-            let allocation = state.new_allocation(now, view.ledger, account, bound);
-            state.accounts.insert(account.clone(), allocation);
-        }
-        state.accounts.get_mut(account)
+    fn find(&self, account: &AccountId) -> Option<&Allocation> {
+        self.slots.get(&account.slot())?.accounts.get(account)
     }
 
     /// Does what is due for an account, and schedules its next visit.
@@ -460,16 +479,17 @@ impl Divider {
             return;
         };
         let (gives, frees) = (state.opened.is_some() && view.holds(now), state.frees(now));
-        let (place, is_beginning) = ((slot, state.epoch), state.is_beginning(now));
+        let place = (slot, state.epoch);
+        let is_early = state.is_beginning(now) || state.is_receiving(now, view.ledger, slot);
         let slow_rates_wait = state.is_beginning_for_slow_rates(now);
         let Some(allocation) = state.accounts.get_mut(account) else {
             return;
         };
         allocation.set_bound(now, (view.bounds)(account));
-        if gives && !is_beginning {
+        if gives && !is_early {
             allocation.refund_lost_burst(now, view.ledger, account);
         }
-        let is_beginning = is_beginning || (slow_rates_wait && allocation.starts_slowly());
+        let is_beginning = is_early || (slow_rates_wait && allocation.starts_slowly());
         let mode = allocation.mode;
         let seen = allocation.visit(VisitInputs {
             now,
@@ -482,10 +502,14 @@ impl Divider {
         if allocation.mode != mode {
             self.counts.note(allocation.mode);
         }
-        self.timers.put(account, allocation, seen.due);
-        if seen.due.is_none() {
-            state.accounts.remove(account);
-            self.cardinality.leave(account);
+        let is_subject = account.names_a_caller();
+        if !(is_subject && allocation.is_quiet(now) && self.make_bare(now, view, account)) {
+            // An edge that stops wanting a subject's share may not say so.
+            let look = is_subject.then(|| now.plus_ms(SUBJECT_IDLE_MS));
+            self.schedule(
+                account,
+                seen.due.map(|due| look.into_iter().fold(due, Mono::min)),
+            );
         }
         for (boot, contact, told) in seen.told {
             self.counts.shares = self.counts.shares.saturating_add(1);
@@ -494,6 +518,19 @@ impl Divider {
         }
         for (boot, answer) in seen.answers {
             self.answer(now, boot, place, answer);
+        }
+    }
+
+    /// Schedules the next visit to an allocation, or forgets it if there is none.
+    fn schedule(&mut self, account: &AccountId, due: Option<Mono>) {
+        let Some(state) = self.slots.get_mut(&account.slot()) else {
+            return;
+        };
+        if let Some(allocation) = state.accounts.get_mut(account) {
+            self.timers.put(account, allocation, due);
+        }
+        if due.is_none() && state.accounts.remove(account).is_some() {
+            self.subjects.leave(account);
         }
     }
 

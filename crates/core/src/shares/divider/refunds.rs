@@ -15,6 +15,9 @@ use std::collections::VecDeque;
 /// The number of grants remembered per account, at 32 bytes each. The oldest is dropped first. Two
 /// edges can have this many asks in flight.
 const KEPT_MAX: usize = 2 * ASKS_MAX;
+/// The same for all quiet subjects of a rate together, and for how long those grants are remembered.
+const ABSORBED_MAX: usize = 4096;
+const ABSORBED_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug)]
 struct RefundableUnits {
@@ -52,9 +55,26 @@ impl Refunds {
         self.0.push_back(RefundableUnits { ask, cost, at: now });
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Takes over the recent grants to a subject that becomes a bare bucket.
+    pub(super) fn absorb(&mut self, now: Mono, other: Self) {
+        let is_recent = |it: &RefundableUnits| now.since_ms(it.at) < ABSORBED_MS;
+        self.0.extend(other.0.into_iter().filter(is_recent));
+        self.0.drain(..self.0.len().saturating_sub(ABSORBED_MAX));
+    }
+
+    /// Forgets the absorbed grants that no edge will return any more.
+    pub(super) fn forget_old(&mut self, now: Mono) {
+        self.0.retain(|it| now.since_ms(it.at) < ABSORBED_MS);
+        self.0.shrink_to_fit();
+    }
+
     /// Returns the refund for an ask in fractions of a unit. A repeated claim gets 0.
     pub(super) fn take_back(&mut self, now: Mono, rate: Rate, ask: (Boot, AskNo)) -> u64 {
-        let at = self.0.iter().position(|taken| taken.ask == ask);
+        let at = self.0.iter().rposition(|taken| taken.ask == ask);
         planted!(unused_units_come_back_twice, {
             return at.map_or(0, |at| self.0[at].parts(now, rate));
         });

@@ -9,7 +9,7 @@ use crate::base::ids::{ContactNo, Rev, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::model::rate::{Bucket, Rate};
-use crate::model::share::{SHARE_IDLE_MS, Share};
+use crate::model::share::{SHARE_IDLE_MS, SUBJECT_IDLE_MS, Share};
 use crate::planted::planted;
 use crate::protocol::estimates::EstimateAsk;
 use crate::protocol::message::{DemandLine, ShareLine};
@@ -320,6 +320,12 @@ impl EdgeShare {
     /// True if the row can be forgotten.
     pub(super) fn is_idle(&self, now: Mono) -> bool {
         self.is_quiet(now) && !self.holds()
+    }
+
+    /// True if the edge of a user or an address holds nothing, and has not asked for a share lately.
+    pub(super) fn needs_nothing(&self, now: Mono) -> bool {
+        let is_silent = now.since_ms(self.heard_at) >= SUBJECT_IDLE_MS;
+        !self.holds() && self.told.is_none() && (self.demand == 0 || is_silent)
     }
 
     /// True if a change to the share is pending or unfinished.

@@ -227,6 +227,13 @@ impl AskQueue {
         self.behind.drain(..).map(|(number, ..)| number).collect()
     }
 
+    /// Removes and returns all checks, whether they have asked or are queued.
+    pub(super) fn take_all(&mut self) -> Vec<AskNo> {
+        let mut all = self.take_behind();
+        all.extend(self.asked.drain(..).map(|(number, _)| number));
+        all
+    }
+
     /// Removes the queued checks that the refusal of `ask` also applies to. If the retry time is
     /// immediate, that ask had only waited too long here, and newer checks keep waiting.
     pub(super) fn take_refused(&mut self, now: Mono, ask: AskNo, refused: Refused) -> Vec<AskNo> {

@@ -30,9 +30,12 @@ mod refusals;
 mod rerouting;
 mod row;
 mod slot;
+mod subject;
 
 pub use asks::{AskEnd, Refused};
 
+use crate::base::digest::hash64;
+use crate::base::frequent::Frequent;
 use crate::base::ids::{AskNo, Boot, Epoch, NodeId, Rev, Slot, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
@@ -143,6 +146,8 @@ pub struct Sharer<C: SharerCell> {
     /// The earliest time at which a rejoin may be due.
     rejoin_at: Option<Mono>,
     asks: WaitingChecks,
+    /// Counts the checks of quiet subjects, whose accounts are open only while a check waits.
+    frequent: Frequent,
     /// This is set once the edge shuts down.
     farewells: Option<farewell::Farewells>,
     outbox: SharerOutbox,
@@ -166,6 +171,7 @@ impl<C: SharerCell> Sharer<C> {
             next_return: Mono(u64::MAX),
             rejoin_at: None,
             asks: WaitingChecks::default(),
+            frequent: Frequent::default(),
             farewells: None,
             outbox: SharerOutbox::default(),
             outputs: VecDeque::new(),
@@ -199,6 +205,21 @@ impl<C: SharerCell> Sharer<C> {
         rows.map(|(account, row)| (account, &row.cell))
     }
 
+    /// Like [`Sharer::cells`], without the rates of quiet subjects.
+    pub fn shared_cells(&self) -> impl Iterator<Item = (&AccountId, &C)> {
+        let rows = self.slots.values().flat_map(|state| &state.rows);
+        let rows = rows.filter(|(_, row)| !row.is_quiet());
+        rows.map(|(account, row)| (account, &row.cell))
+    }
+
+    /// True if this is the rate of a user or an address that is busy enough for a share.
+    #[must_use]
+    pub fn is_busy_subject(&self, account: &AccountId) -> bool {
+        let state = self.slots.get(&account.slot());
+        let row = state.and_then(|state| state.rows.get(account));
+        row.is_some_and(SharedAccount::is_busy_subject)
+    }
+
     /// Opens an account with the driver's cell. An account that is already open keeps its cell.
     pub fn open(&mut self, now: Mono, account: &AccountId, cell: C) {
         let slot = account.slot();
@@ -215,17 +236,21 @@ impl<C: SharerCell> Sharer<C> {
         state
             .rows
             .entry(account.clone())
-            .or_insert_with(|| SharedAccount::new(now, cell, rev));
+            .or_insert_with(|| SharedAccount::new(now, account, cell, rev));
     }
 
-    /// Closes the accounts for which `unused` returns true, and returns how many there were.
-    pub fn let_go(&mut self, now: Mono, mut unused: impl FnMut(&AccountId, &C) -> bool) -> usize {
+    /// Closes the accounts for which `unused` returns true, and returns how many there were. Its last
+    /// argument says whether the account is that of a [busy subject](Self::is_busy_subject).
+    pub fn let_go(
+        &mut self,
+        now: Mono,
+        mut unused: impl FnMut(&AccountId, &C, bool) -> bool,
+    ) -> usize {
         let mut dropped = Vec::new();
         for state in self.slots.values_mut() {
-            let gone = state
-                .rows
-                .iter()
-                .filter(|(account, row)| unused(account, &row.cell) && !row.is_returning);
+            let gone = state.rows.iter().filter(|(account, row)| {
+                unused(account, &row.cell, row.is_busy_subject()) && !row.is_returning
+            });
             let gone: Vec<AccountId> = gone.map(|(account, _)| account.clone()).collect();
             for account in gone {
                 let Some(mut row) = state.rows.remove(&account) else {
@@ -264,6 +289,11 @@ impl<C: SharerCell> Sharer<C> {
         let Some(row) = state.and_then(|state| state.rows.get_mut(account)) else {
             return Want::Unknown;
         };
+        if let Some(subject) = row.subject.as_mut().filter(|it| it.is_quiet())
+            && self.frequent.note(now, hash64(account))
+        {
+            subject.note_busy(now);
+        }
         if row.note_lack(now, cost, true) {
             self.unsent.insert(account.clone());
         }
@@ -278,6 +308,17 @@ impl<C: SharerCell> Sharer<C> {
         row.ask_queue.push(number, cost);
         self.ask_next(now, account);
         Want::Waits(number)
+    }
+
+    /// Ends the waiting checks of an account for which its issuer has no room. They look again.
+    pub fn handle_no_room(&mut self, account: &AccountId) {
+        let state = self.slots.get_mut(&account.slot());
+        let row = state.and_then(|state| state.rows.get_mut(account));
+        for ask in row.map(|row| row.ask_queue.take_all()).unwrap_or_default() {
+            self.asks.end(ask);
+            let end = AskEnd::LookAgain;
+            self.outputs.push_back(SharerOutput::Asked { ask, end });
+        }
     }
 
     /// Handles a node's answer to a keepalive. `now` must be read after the answer was received.

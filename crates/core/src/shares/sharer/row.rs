@@ -3,10 +3,14 @@
 //! The deadline in the cell binds the share to the contact that granted it, and the share ends
 //! permanently with that contact. When a share of permits shrinks, the permits in use stay in use
 //! until their requests end, and the edge tells the issuer how many remain.
+//!
+//! The rate of a user or an address begins *quiet*: the edge reports no demand and gets no share, and each
+//! check asks the issuer. See [`SubjectState`].
 
 use super::asks::{AskQueue, Refused};
 use super::demand_estimator::DemandEstimator;
 use super::refusals::Refusals;
+use super::subject::SubjectState;
 use super::{Deadline, SharerCell};
 use crate::base::ids::{Rev, Units};
 use crate::base::time::Mono;
@@ -75,11 +79,14 @@ pub(super) struct SharedAccount<C: SharerCell> {
     /// The cost of the largest check that recently lacked units, and its time.
     cost: (Units, Mono),
     pub(super) ask_queue: AskQueue,
+    /// This is set for the rate of a user or an address.
+    pub(super) subject: Option<SubjectState>,
 }
 
 impl<C: SharerCell> SharedAccount<C> {
     /// Creates a row without a share. Revisions up to `rev` belong to earlier rows and are ignored.
-    pub(super) fn new(now: Mono, cell: C, rev: Rev) -> Self {
+    pub(super) fn new(now: Mono, account: &AccountId, cell: C, rev: Rev) -> Self {
+        let is_subject_rate = account.names_a_caller() && cell.in_use().is_none();
         let estimator = DemandEstimator::new(now, cell.wanted());
         Self {
             cell,
@@ -105,7 +112,18 @@ impl<C: SharerCell> SharedAccount<C> {
             wanted: (0, now),
             cost: (1, now),
             ask_queue: AskQueue::new(),
+            subject: is_subject_rate.then(SubjectState::default),
         }
+    }
+
+    /// True for the rate of a user or an address that should have a share.
+    pub(super) fn is_busy_subject(&self) -> bool {
+        self.subject.is_some_and(|subject| !subject.is_quiet())
+    }
+
+    /// True for the rate of a user or an address that should have no share.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.subject.is_some_and(|subject| subject.is_quiet())
     }
 
     pub(super) fn rev(&self) -> Rev {
@@ -194,6 +212,12 @@ impl<C: SharerCell> SharedAccount<C> {
 
     /// Records a check that lacked units. Returns true if the issuer must be told at once.
     pub(super) fn note_lack(&mut self, now: Mono, cost: Units, waits: bool) -> bool {
+        if let Some(subject) = self.subject.as_mut().filter(|_| !waits) {
+            subject.note_hurried(now);
+        }
+        if self.is_quiet() {
+            return false;
+        }
         self.lacked = self.lacked.saturating_add(cost);
         self.urgent_until = now.plus_ms(URGENT_MS);
         if !waits {
@@ -212,6 +236,9 @@ impl<C: SharerCell> SharedAccount<C> {
     /// slow or there are too many checks.
     pub(super) fn note_unserved(&mut self, now: Mono) {
         self.needs_share_until = now.plus_ms(UNSERVED_MS);
+        if let Some(subject) = &mut self.subject {
+            subject.note_busy(now);
+        }
     }
 
     /// True if the rate is saturated, so that a check of this cost can use only the share.
@@ -240,8 +267,17 @@ impl<C: SharerCell> SharedAccount<C> {
     pub(super) fn observe(&mut self, now: Mono, is_tick: bool) -> bool {
         let wanted = self.cell.wanted();
         self.note_usage(now, wanted);
+        if let Some(subject) = self.subject.as_mut().filter(|_| is_tick) {
+            subject.calm_down(now);
+        }
         if is_tick && self.returns_at().is_some_and(|at| at <= now) {
             (self.surrendered, self.is_returning) = (self.empty(now), true);
+        }
+        if self.is_quiet() {
+            self.estimator = DemandEstimator::new(now, wanted);
+            (self.lacked, self.due, self.told_pressed) = (0, 0, false);
+            // The issuer is told once that the demand has ended, and a return is repeated until it is acknowledged.
+            return is_tick && (self.is_returning || self.told > 0);
         }
         let is_used = self.estimator.measure(now, wanted, self.cost.0);
         let is_held = self.cell.in_use().is_some_and(|in_use| in_use > 0);
@@ -270,6 +306,9 @@ impl<C: SharerCell> SharedAccount<C> {
             return;
         }
         let follows_pause = (self.used_at.replace(now)).is_none_or(|at| now.since_ms(at) > BEAT_MS);
+        if let Some(subject) = &mut self.subject {
+            subject.note_usage(now, follows_pause);
+        }
         let is_small = units <= self.cost.0.max(self.share.cap / REPORTED_PART);
         let is_served =
             self.returns_at().is_some() && !self.used_up && now >= self.needs_share_until;
@@ -284,8 +323,11 @@ impl<C: SharerCell> SharedAccount<C> {
     /// When the share of a rate is returned if no check uses it, or `None` if there is none.
     pub(super) fn returns_at(&self) -> Option<Mono> {
         let has_share = self.deadline.is_some() && self.shown && self.cell.in_use().is_none();
-        let since = self.used_at.max(self.told_at).filter(|_| has_share);
-        since.map(|at| at.plus_ms(SHARE_IDLE_MS))
+        let idle_at = match self.subject {
+            Some(subject) => Some(subject.quiet_at()),
+            None => (self.used_at.max(self.told_at)).map(|at| at.plus_ms(SHARE_IDLE_MS)),
+        };
+        idle_at.filter(|_| has_share)
     }
 
     /// Notes that the issuer knows of this share without a report.
@@ -296,7 +338,8 @@ impl<C: SharerCell> SharedAccount<C> {
     /// True if the row has no demand, no permits in use, and nothing to report.
     pub(super) fn is_still(&self) -> bool {
         let is_held = self.cell.in_use().is_some_and(|in_use| in_use > 0);
-        self.demand() == 0 && self.due == 0 && !self.told_pressed && !is_held && !self.is_returning
+        let has_news = self.due > 0 || self.told_pressed || self.is_returning;
+        self.demand() == 0 && !has_news && !is_held && !self.is_busy_subject()
     }
 
     /// Starts the next measurement at `at`, because the cell was not used before then.
@@ -364,6 +407,7 @@ impl<C: SharerCell> SharedAccount<C> {
 
     fn demand(&self) -> u64 {
         match self.cell.in_use() {
+            None if self.is_quiet() => 0,
             None => match self.estimator.demand() {
                 0 => self.lacked.saturating_mul(PER_HOUR),
                 demand => demand,

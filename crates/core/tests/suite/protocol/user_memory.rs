@@ -1,5 +1,5 @@
-//! Measures the heap memory used for each one-time user. The ledger and the issuer keep an entry
-//! for each user until its window ends, and a license can have [`USER_ACCOUNTS_MAX`] of them.
+//! Measures the heap memory used for each one-time user. The ledger keeps a row for each user until its
+//! window ends, and the issuer a book while it has units.
 
 use crate::protocol::issuer_bounds::{lease, line, positions};
 use crate::protocol::orders::opened;
@@ -21,8 +21,7 @@ use tollgate_core::quota::issuer::Issuer;
 
 /// A row of the ledger, with its name and its places in the indexes.
 const LEDGER_BYTES_MAX: usize = 512;
-/// A book of an issuer, also once its edge has handed everything in: it is kept until the window
-/// ends.
+/// A book of an issuer.
 const BOOK_BYTES_MAX: usize = 3072;
 /// Users who find no room are in the suspense account at most.
 const STRANGERS_BYTES_MAX: usize = SUSPENSE_ROWS_MAX * 256;

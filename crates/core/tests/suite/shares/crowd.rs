@@ -1,4 +1,4 @@
-//! Tests an issuer that sees more IP addresses than it can track individually.
+//! Tests an issuer that sees very many IP addresses.
 
 use crate::shares::issuer::{ACME, Issuer, LONG_MS, account};
 use tollgate_core::base::ids::{AskNo, Slot};
@@ -7,13 +7,18 @@ use tollgate_core::model::rate::Rate;
 use tollgate_core::model::share::Bound;
 use tollgate_core::protocol::command::LINES_MAX;
 use tollgate_core::protocol::message::{Ask, Demand, SharesOutcome, SlotDemand};
-use tollgate_core::shares::divider::{CALLERS_MAX, CUSTOMER_CALLERS_MAX};
+use tollgate_core::protocol::version::{CLUSTER_VERSION_4, CLUSTER_VERSION_5};
+use tollgate_core::shares::divider::BARE_BUCKET_BYTES;
 
 const BURST: u64 = 5;
 
 fn issuer() -> Issuer {
+    issuer_at(CLUSTER_VERSION_5)
+}
+
+fn issuer_at(version: u32) -> Issuer {
     let rate = Rate::per_hour(60).unwrap();
-    Issuer::new(1, Bound::Rate { rate, burst: BURST })
+    Issuer::at_version(version, 1, Bound::Rate { rate, burst: BURST })
 }
 
 impl Issuer {
@@ -65,55 +70,42 @@ impl Issuer {
 }
 
 #[test]
-fn a_flood_of_addresses_has_room_up_to_a_bound_and_leaves_other_customers_theirs() {
-    let room = u32::try_from(CUSTOMER_CALLERS_MAX).unwrap();
+fn a_quiet_address_takes_no_more_than_the_budget_counts_and_is_forgotten_when_full() {
+    const ADDRESSES: u32 = 200_000;
     let mut issuer = issuer();
-    let burst = usize::try_from(BURST).unwrap();
-    assert_eq!(issuer.ask(ACME, 0..room), CUSTOMER_CALLERS_MAX, "its own");
-    assert_eq!(issuer.divider.accounts(), CUSTOMER_CALLERS_MAX);
-    let late = room..room + 5000;
-    assert_eq!(issuer.ask(ACME, late.clone()), burst);
-    assert_eq!(
-        issuer.divider.accounts(),
-        CUSTOMER_CALLERS_MAX + 1,
-        "common"
-    );
-    assert_eq!(issuer.divider.counts().crowded, 5000);
-    // Who is known keeps what is its own.
-    assert_eq!(issuer.ask(ACME, 0..100), 100);
-    // Neighbours fill the issuer, each up to the same bound.
-    let neighbours = (0..).map(|number| format!("c{number}"));
-    let mut neighbours = neighbours.filter(|name| Slot::of(name) == Slot::of(ACME));
-    for neighbour in neighbours
-        .by_ref()
-        .take(CALLERS_MAX / CUSTOMER_CALLERS_MAX - 1)
-    {
-        assert_eq!(issuer.ask(&neighbour, 0..room), CUSTOMER_CALLERS_MAX);
-    }
-    assert_eq!(issuer.ask(&neighbours.next().unwrap(), 0..100), burst);
-    assert_eq!(issuer.divider.accounts(), CALLERS_MAX + 2);
-    issuer.wait(5 * LONG_MS);
-    assert_eq!(issuer.divider.accounts(), 0);
-    assert_eq!(issuer.ask(ACME, late), 5000, "there is room again");
+    let heap = allocation_counter::measure(|| {
+        assert_eq!(issuer.ask(ACME, 0..ADDRESSES), ADDRESSES as usize);
+        issuer.wait(3000);
+    });
+    let each = heap.bytes_current.unsigned_abs() / u64::from(ADDRESSES);
+    println!("a quiet address takes {each} B");
+    assert!(each <= BARE_BUCKET_BYTES);
+    let counted = |it: &Issuer| (it.divider.accounts(), it.divider.quiet_subjects());
+    assert_eq!(counted(&issuer), (0, ADDRESSES as usize));
+    issuer.wait(LONG_MS);
+    assert_eq!(counted(&issuer), (0, 0));
+    assert_eq!(issuer.divider.subject_fullness().bytes, 0);
+}
+
+/// Asks for one address after the other. Returns how many passed, and for how many there was no room.
+fn flood(issuer: &mut Issuer, customer: &str, addresses: std::ops::Range<u32>) -> (usize, usize) {
+    let passed = addresses.map(|it| issuer.ask(customer, it..it + 1)).sum();
+    let no_room = std::iter::from_fn(|| issuer.divider.poll_no_room());
+    (passed, no_room.map(|it| it.accounts.len()).sum())
 }
 
 #[test]
-fn who_finds_room_later_has_not_a_second_burst() {
-    let room = u32::try_from(CUSTOMER_CALLERS_MAX).unwrap();
+fn a_flood_has_half_of_the_budget_and_leaves_other_customers_theirs() {
     let mut issuer = issuer();
-    issuer.ask(ACME, 0..room);
-    // One presses on while others go: it has the common burst, then what its own bucket gets from
-    // then on.
-    let one = |issuer: &mut Issuer| {
-        let asks = (0..BURST).map(|_| issuer.ask(ACME, room..room + 1));
-        asks.sum::<usize>()
-    };
-    let burst = usize::try_from(BURST).unwrap();
-    assert_eq!(one(&mut issuer), burst);
+    (issuer.divider).set_subject_budget(2000 * BARE_BUCKET_BYTES);
+    assert_eq!(flood(&mut issuer, ACME, 0..1200), (1000, 200));
+    assert_eq!(issuer.divider.subject_fullness().percent, 100);
+    assert_eq!(use_up(&mut issuer, 0), BURST - 1, "it is known");
+    let mut neighbours = (0..).map(|number| format!("c{number}"));
+    let neighbour = neighbours.find(|name| Slot::of(name) == Slot::of(ACME));
+    assert_eq!(flood(&mut issuer, &neighbour.unwrap(), 0..500), (500, 0));
     issuer.wait(LONG_MS);
-    let accounts = issuer.divider.accounts();
-    assert_eq!(accounts, 1, "the common one, which is not full yet");
-    assert!(one(&mut issuer) <= 3, "60 an hour, two minutes later");
+    assert_eq!(flood(&mut issuer, ACME, 1000..1200), (200, 0));
 }
 
 /// Asks one after the other, until one is refused; answers how many passed.
@@ -124,32 +116,35 @@ fn use_up(issuer: &mut Issuer, address: u32) -> u64 {
 
 #[test]
 fn each_address_has_after_a_move_what_it_had_before() {
-    let mut issuer = issuer();
-    assert_eq!(issuer.ask(ACME, 0..9000), 9000);
-    assert_eq!(use_up(&mut issuer, 0), BURST - 1);
-    issuer.move_slot(issuer.bound, 0);
-    let left = [0, 8999, 9000].map(|address| use_up(&mut issuer, address));
-    assert_eq!(left, [0, BURST - 1, BURST]);
+    for version in [CLUSTER_VERSION_4, CLUSTER_VERSION_5] {
+        let mut issuer = issuer_at(version);
+        assert_eq!(issuer.ask(ACME, 0..9000), 9000);
+        assert_eq!(use_up(&mut issuer, 0), BURST - 1);
+        issuer.move_slot(issuer.bound, 0);
+        let left = [0, 8999, 9000].map(|address| use_up(&mut issuer, address));
+        assert_eq!(left, [0, BURST - 1, BURST], "version {version}");
+    }
 }
 
 #[test]
-fn whose_bucket_was_not_handed_over_has_no_second_burst_from_the_common_one() {
-    let room = u32::try_from(CUSTOMER_CALLERS_MAX).unwrap();
+fn a_handover_that_lacks_a_part_brings_no_second_burst() {
     let mut issuer = issuer();
-    issuer.ask(ACME, 0..room + 1);
-    assert_eq!(use_up(&mut issuer, room - 1), BURST - 1);
+    issuer.ask(ACME, 0..5000);
+    (0..20).for_each(|address| assert_eq!(use_up(&mut issuer, address), BURST - 1));
     issuer.move_slot(issuer.bound, 1);
-    issuer.ask(ACME, 2 * room..3 * room - 1000);
-    // These fill the room, and take too much to have anything of the common bucket.
-    let costly = |address: u32| Ask {
-        number: AskNo(address.into()),
-        account: account(ACME, address),
-        cost: BURST,
-        waited_ms: 0,
-    };
-    issuer.hear((4 * room..4 * room + 1000).map(costly).collect());
-    while issuer.divider.poll().is_some() {}
-    assert_eq!(use_up(&mut issuer, room - 1), 0);
+    issuer.wait(10_000);
+    (0..20).for_each(|address| assert_eq!(use_up(&mut issuer, address), 0));
+}
+
+#[test]
+fn an_older_cluster_that_cannot_hand_bare_buckets_over_brings_no_second_burst() {
+    let mut issuer = issuer_at(CLUSTER_VERSION_4);
+    issuer.divider.set_subject_budget(1 << 20);
+    assert_eq!(flood(&mut issuer, ACME, 0..1000), (1000, 0));
+    assert_eq!(use_up(&mut issuer, 999), BURST - 1);
+    assert!(issuer.divider.quiet_subjects() > 0);
+    issuer.move_slot(issuer.bound, 0);
+    assert_eq!(use_up(&mut issuer, 999), 0);
 }
 
 #[test]

@@ -6,9 +6,11 @@ use tollgate_core::base::time::{LedgerTime, Mono, Sent};
 use tollgate_core::ledger::Ledger;
 use tollgate_core::model::account::{AccountId, Name};
 use tollgate_core::model::share::Bound;
+use tollgate_core::protocol::admin::{AdminCommand, Change};
 use tollgate_core::protocol::command::{
     Assign, Command, Entry, OpenNode, OpenNodeReply, OpenSession, OpenSessionReply, Reply,
 };
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 use tollgate_core::shares::divider::{Divider, View};
 
 /// A customer of the slot.
@@ -36,6 +38,10 @@ pub(crate) fn account(customer: &str, address: u32) -> AccountId {
 
 impl Issuer {
     pub(crate) fn new(edges: usize, bound: Bound) -> Self {
+        Self::at_version(CLUSTER_VERSION, edges, bound)
+    }
+
+    pub(crate) fn at_version(version: u32, edges: usize, bound: Bound) -> Self {
         let mut ledger = Ledger::new(Incarnation(1));
         let mut tell = |command| {
             let index = ledger.index() + 1;
@@ -43,6 +49,13 @@ impl Issuer {
             let commands = vec![command];
             ledger.apply(index, &Entry { time, commands }).remove(0)
         };
+        tell(Command::Admin(Box::new(AdminCommand {
+            principal: Name::new("admin").unwrap(),
+            idempotency_key: None,
+            base_revision: None,
+            reason: "a test".into(),
+            change: Change::RaiseClusterVersion { to: version },
+        })));
         let (node, nonce) = (NodeId(1), Nonce(1));
         let Reply::OpenNode(OpenNodeReply::Boot(boot)) =
             tell(Command::OpenNode(OpenNode { node, nonce }))
@@ -102,7 +115,7 @@ impl Issuer {
         let slots = vec![(route.slot, route.epoch)];
         self.tell(Command::Assign(Assign { slots, node, boot }));
         let commands = std::iter::from_fn(|| self.divider.poll_command());
-        let commands = commands.filter(|command| matches!(command, Command::HandOver(_)));
+        let commands = commands.filter(|command| !matches!(command, Command::Attendance(_)));
         for command in commands.collect::<Vec<_>>().into_iter().rev().skip(lost) {
             self.tell(command.clone());
             self.tell(command);

@@ -36,6 +36,7 @@ use registry::Origin;
 use resolve::Resolves;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use tollgate_core::base::frequent::Frequent;
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::Name;
@@ -61,6 +62,8 @@ pub(super) struct Callers {
     denials: VecDeque<Hash>,
     resolves: Resolves,
     held: HeldLookups,
+    /// Counts the checks of visitors.
+    frequent: Frequent,
     replies: Replies,
 }
 
@@ -74,6 +77,7 @@ impl Callers {
             denials: VecDeque::new(),
             resolves: Resolves::default(),
             held: HeldLookups::default(),
+            frequent: Frequent::default(),
             replies: Replies::default(),
         }
     }
@@ -183,7 +187,7 @@ impl Callers {
     /// that as many as possible can continue.
     pub(super) fn remove_idle(&mut self, cx: &mut Context<'_>) {
         if self.cache.is_ready(cx.now) {
-            self.forget_idle_subjects(cx.now);
+            self.forget_idle_subjects(cx);
             self.deactivate_idle(cx);
         }
     }

@@ -23,10 +23,9 @@ use tollgate_core::model::account::Name;
 use tollgate_counters::UsageRef;
 
 use tollgate_core::base::time::{LedgerTime, Mono};
+use tollgate_core::model::share::SUBJECT_IDLE_MS;
 use tollgate_core::model::subject::Named;
 
-/// A subject that is unused for this long is removed.
-pub(super) const IDLE_MS: u64 = 60_000;
 /// The most principals that one eviction examines. If all were used recently, the last one is
 /// evicted.
 const LOOKS_MAX: usize = 64;
@@ -42,6 +41,8 @@ pub(super) enum Origin {
         of: Hash,
         /// The user and the address.
         named: Named,
+        /// True if it was added for a check that cannot wait for its issuer.
+        is_hurried: bool,
     },
 }
 
@@ -108,6 +109,11 @@ impl Registry {
     /// A number that changes whenever a principal is added, replaced or removed.
     pub(in crate::driver) fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// Counts a visitor as a change, because its rates stay open until the next full pass.
+    pub(super) fn note_visitor(&mut self) {
+        self.changes = self.changes.wrapping_add(1);
     }
 
     /// The callers that were added, replaced or removed since the last call. Checks may have used
@@ -332,9 +338,10 @@ impl Registry {
         self.unused(now, |registry| &mut registry.subject_turns)
     }
 
-    /// A subject that was last examined [`IDLE_MS`] ago, and whether it was used since.
-    pub(super) fn subject_due(&mut self, now: Mono) -> Option<(Hash, bool)> {
-        self.due(now, IDLE_MS, |registry| &mut registry.subject_turns)
+    /// A subject that was last examined [`SUBJECT_IDLE_MS`] ago.
+    pub(super) fn subject_due(&mut self, now: Mono) -> Option<Hash> {
+        let due = self.due(now, SUBJECT_IDLE_MS, |registry| &mut registry.subject_turns);
+        due.map(|(hash, _)| hash)
     }
 
     /// A credential that was last examined `idle_ms` ago, and whether it was used since.
@@ -576,7 +583,11 @@ mod tests {
             let caller = info("k1", &[("live/acme/a/user=anna/calls/open", "requests")]);
             let caller = Plans::default().caller(&caller);
             let named = Named::default();
-            let origin = Origin::Within { of, named };
+            let origin = Origin::Within {
+                of,
+                named,
+                is_hurried: false,
+            };
             registry.put(Mono(0), hash(number), caller, origin, Vec::new());
         };
         within(hash(1), 10);
@@ -591,8 +602,8 @@ mod tests {
             2
         );
         assert_eq!(registry.subject_to_forget(Mono(1)), Some(hash(10)));
-        assert_eq!(registry.subject_due(Mono(IDLE_MS - 1)), None);
-        assert_eq!(registry.subject_due(Mono(IDLE_MS)), Some((hash(11), false)));
+        assert_eq!(registry.subject_due(Mono(SUBJECT_IDLE_MS - 1)), None);
+        assert_eq!(registry.subject_due(Mono(SUBJECT_IDLE_MS)), Some(hash(11)));
         registry.remove(hash(1));
         let mut left = [registry.next_to_follow(), registry.next_to_follow()];
         left.sort();

@@ -1,51 +1,114 @@
 //! Creates subjects: the principals of single users and addresses. They are derived from their
 //! credential's caller without asking a node.
 //!
-//! A subject's accounts are leased, reported, rolled over and returned like any others. It is
-//! rebuilt when its credential's plan changes, and removed with its credential or after
-//! [`IDLE_MS`](super::registry::IDLE_MS) without use. At most [`SUBJECTS_MAX`] are kept. A removed
-//! subject's usage is kept until it is reported. If no report can be sent and that many subjects
-//! have unreported usage, no new subject is added.
+//! A quiet subject that has only rates of its own is a [`Visitor`]. Its check gets a principal that is
+//! in no table, and the next pass closes its rates.
+//!
+//! Any other subject is added to the cache. Its accounts are leased, reported, rolled over and returned
+//! like any others. It is rebuilt when its credential's plan changes, and removed with its credential or
+//! when it has turned quiet. At most [`SUBJECTS_MAX`] are kept. A removed subject's usage is kept until it
+//! is reported. If no report can be sent and that many subjects have unreported usage, no new subject is added.
 
 use super::registry::Origin;
 use super::{Callers, Context};
-use crate::driver::Wake;
+use crate::driver::{DriverReply, Wake};
 use crate::principal::credential::Hash;
-use crate::principal::subject::SUBJECTS_MAX;
-use tollgate_core::base::time::Mono;
-
-use crate::principal::Caller;
+use crate::principal::subject::{SUBJECTS_MAX, Visitor, VisitorSlot};
+use crate::principal::{CachedPrincipal, Caller, Parts};
+use std::sync::Arc;
 use tollgate_core::base::ids::Units;
+use tollgate_core::model::share::{HURRIED_SUBJECT_IDLE_MS, SUBJECT_IDLE_MS};
 use tollgate_core::model::subject::Named;
 
 /// The most subjects that are updated in one step of the driver.
 const FOLLOWS_MAX: usize = 512;
 /// The most subjects that one pass examines to find idle ones.
-const TURNS_MAX: usize = 4096;
+const TURNS_MAX: usize = 8192;
+/// A subject that has leased units left is removed after this long without use. Returning them and
+/// leasing them again costs two commits.
+const LEASED_IDLE_MS: u64 = 60_000;
 
 impl Callers {
-    /// Adds the principal of a check's user or address, and requests units for it.
-    pub(in crate::driver) fn add_subject(
+    /// Gives a waiting check the principal of its user or address. The check then asks for what it lacks.
+    pub(in crate::driver) fn visit(
         &mut self,
         cx: &mut Context<'_>,
         hash: Hash,
         (of, named): (Hash, Named),
-        cost: Units,
-        wake: Option<Wake>,
+        slot: &VisitorSlot,
+        wake: Wake,
     ) {
-        if self.registry.caller(hash).is_none() {
-            if self.is_crowded(cx, of) {
+        self.roll(cx, of);
+        // Without a host, the credential was removed in the meantime, which the check will find out.
+        if let Some(host) = self.cache.principal(of) {
+            if !host.caller.plan.has_subject_holdings() && !self.frequent.note(cx.now, hash.place) {
+                slot.get_or_init(|| self.visitor(cx, host, &named));
+            } else if !self.keep(cx, hash, (of, named), false) {
                 // Dropping `wake` tells the check that there is no answer.
                 return;
             }
-            if self.registry.subjects() >= SUBJECTS_MAX
-                && let Some(idlest) = self.registry.subject_to_forget(cx.now)
-            {
-                self.forget(idlest);
-            }
-            self.derive(cx, hash, of, named);
         }
-        self.want_all(cx, hash, cost, wake);
+        self.replies.push(wake, DriverReply::LookAgain);
+    }
+
+    fn visitor(
+        &mut self,
+        cx: &mut Context<'_>,
+        host: Arc<CachedPrincipal>,
+        named: &Named,
+    ) -> Visitor {
+        let caller = host.caller.for_subject(named);
+        let open = cx.rates.open_cells(cx.leases.lessee(), &caller);
+        let parts = Parts::of_visitor(&caller, &open, &host);
+        cx.rates.open(cx.now, &parts.shares);
+        self.registry.note_visitor();
+        host.note_use();
+        let principal = CachedPrincipal::new(caller, &parts, None);
+        Visitor { host, principal }
+    }
+
+    /// Adds the principal of a user or address whose check cannot wait for its issuer, and requests
+    /// units for it.
+    pub(in crate::driver) fn add_subject(
+        &mut self,
+        cx: &mut Context<'_>,
+        hash: Hash,
+        within: (Hash, Named),
+        cost: Units,
+        wake: Option<Wake>,
+    ) {
+        // Dropping `wake` tells the check that there is no answer.
+        if self.keep(cx, hash, within, true) {
+            self.want_all(cx, hash, cost, wake);
+        }
+    }
+
+    /// Adds a subject to the cache, unless it is there. Returns `false` if there is no room for its usage.
+    fn keep(
+        &mut self,
+        cx: &mut Context<'_>,
+        hash: Hash,
+        (of, named): (Hash, Named),
+        is_hurried: bool,
+    ) -> bool {
+        if self.registry.caller(hash).is_some() {
+            return true;
+        }
+        if self.is_crowded(cx, of) {
+            return false;
+        }
+        if self.registry.subjects() >= SUBJECTS_MAX
+            && let Some(idlest) = self.registry.subject_to_forget(cx.now)
+        {
+            self.forget(idlest);
+        }
+        let origin = Origin::Within {
+            of,
+            named,
+            is_hurried,
+        };
+        self.derive(cx, hash, origin);
+        true
     }
 
     /// True if a new subject of this credential would add to too much usage that cannot be
@@ -66,19 +129,23 @@ impl Callers {
                 .is_some_and(|(caller, _)| has_accounts(caller))
     }
 
-    /// Builds a subject from its credential's caller. Does nothing if the credential is unknown.
-    fn derive(&mut self, cx: &mut Context<'_>, hash: Hash, of: Hash, named: Named) {
-        let Some((credential, _)) = self.registry.caller(of) else {
-            return;
+    /// Builds a subject from its credential's caller. Returns `false` if the credential is unknown.
+    fn derive(&mut self, cx: &mut Context<'_>, hash: Hash, origin: Origin) -> bool {
+        let Origin::Within { of, named, .. } = &origin else {
+            return false;
         };
-        let caller = credential.for_subject(&named);
+        let Some((credential, _)) = self.registry.caller(*of) else {
+            return false;
+        };
+        let caller = credential.for_subject(named);
         let time = cx.catalog.ledger_time(cx.now);
         let caller = if time >= caller.ends_at() {
             caller.at(time)
         } else {
             caller
         };
-        self.set_up(cx, hash, caller, Origin::Within { of, named });
+        self.set_up(cx, hash, caller, origin);
+        true
     }
 
     /// Rebuilds the subjects of changed credentials, and removes those of removed credentials.
@@ -87,29 +154,49 @@ impl Callers {
             let Some(hash) = self.registry.next_to_follow() else {
                 return;
             };
-            match self.registry.origin(hash).cloned() {
-                Some(Origin::Within { of, named }) if self.registry.caller(of).is_some() => {
-                    self.derive(cx, hash, of, named);
-                }
-                Some(_) => self.forget(hash),
-                None => {}
+            let origin = self.registry.origin(hash).cloned();
+            if origin.is_some_and(|origin| !self.derive(cx, hash, origin)) {
+                self.forget(hash);
             }
         }
     }
 
-    /// Removes subjects that were unused for [`IDLE_MS`](super::registry::IDLE_MS). It keeps those
-    /// that fail open during an outage, because their checks bypass the usage cells and so they
-    /// look idle.
-    pub(super) fn forget_idle_subjects(&mut self, now: Mono) {
+    /// Removes the subjects that have turned quiet.
+    pub(super) fn forget_idle_subjects(&mut self, cx: &Context<'_>) {
         for _ in 0..TURNS_MAX {
-            let Some((hash, is_used)) = self.registry.subject_due(now) else {
+            let Some(hash) = self.registry.subject_due(cx.now) else {
                 return;
             };
-            let caller = self.registry.caller(hash);
-            if !is_used && !caller.is_some_and(|(caller, _)| self.cache.fails_open_now(caller)) {
+            if !self.is_worth_keeping(cx, hash) {
                 self.forget(hash);
             }
         }
+    }
+
+    fn is_worth_keeping(&self, cx: &Context<'_>, hash: Hash) -> bool {
+        let Some((caller, used_at)) = self.registry.caller(hash) else {
+            return false;
+        };
+        // Checks that fail open bypass the usage cells, so their subjects look idle.
+        if self.cache.fails_open_now(caller) {
+            return true;
+        }
+        let idle_ms = cx.now.since_ms(used_at);
+        let own = || (caller.plan.per_subject.indexes()).map(|at| &caller.accounts[at].id);
+        let has_units = |id| (cx.leases.lessee().cell(id)).is_some_and(|it| it.quota().free() > 0);
+        let is_hurried = matches!(
+            self.registry.origin(hash),
+            Some(Origin::Within {
+                is_hurried: true,
+                ..
+            })
+        );
+        own().any(|id| cx.rates.sharer().is_busy_subject(id))
+            || (is_hurried && idle_ms < HURRIED_SUBJECT_IDLE_MS)
+            || (idle_ms < LEASED_IDLE_MS && own().any(has_units))
+            // A refused subject is marked as used, and would otherwise ask its issuer again.
+            || (caller.plan.has_subject_holdings()
+                && (self.cache.take_use(hash) || idle_ms < SUBJECT_IDLE_MS))
     }
 }
 
@@ -117,12 +204,12 @@ impl Callers {
 mod tests {
     use super::*;
     use crate::api::{CheckRequest, Reason};
-    use crate::cache::{MissKind, Operation};
+    use crate::cache::{Attempt, MissKind, Operation};
     use crate::driver::Driver;
-    use crate::driver::callers::registry::IDLE_MS;
     use crate::driver::testing::driver;
     use crate::principal::testing::info;
     use tollgate_core::base::ids::{Boot, Epoch, NodeId, SessionId, Slot};
+    use tollgate_core::base::time::Mono;
     use tollgate_core::model::account::AccountId;
     use tollgate_core::model::catalog::OnUnavailable;
     use tollgate_core::model::principal::Principal as PrincipalInfo;
@@ -133,6 +220,7 @@ mod tests {
     const SHARED: &str = "live/acme/-/customer/total/open";
     const EACH: &str = "live/acme/a/user=-/calls/open";
     const FLOOD: usize = 10 * SUBJECTS_MAX;
+    const IDLE_MS: u64 = HURRIED_SUBJECT_IDLE_MS;
     const NOW: Mono = Mono(10);
     const MAX_STALE_MS: u64 = 600_000;
 
@@ -141,10 +229,10 @@ mod tests {
     }
 
     fn passes_offline(driver: &Driver, now: Mono, request: &CheckRequest<'_>) -> bool {
-        let (operation, reason) = (Operation::Check, Reason::Emergency);
+        let (attempt, reason) = (Attempt::first(Operation::Check), Reason::Emergency);
         driver
             .cache
-            .decide_offline(now, &(*request).into(), operation, reason, |_, _| ())
+            .decide_offline(now, &(*request).into(), attempt, reason, |_, _| ())
             .is_some()
     }
 
@@ -191,7 +279,10 @@ mod tests {
         credential.limits[0].on_unavailable = OnUnavailable::Allow;
         let of = install(&mut driver, &credential);
         let request = CheckRequest::new("k1").by_user("anna");
-        let hash = driver.cache.missing_subject(NOW, &request.into()).unwrap();
+        let hash = driver
+            .cache
+            .missing_subject(NOW, &request.into(), Operation::Check)
+            .unwrap();
         driver.with_callers(NOW, |it, cx| {
             it.add_subject(cx, hash, (of, Named::new(request.user, None)), 0, None);
         });
@@ -216,7 +307,10 @@ mod tests {
         for number in 0..FLOOD {
             let user = format!("u{number}");
             let request = CheckRequest::new("k1").by_user(&user);
-            let Some(hash) = driver.cache.missing_subject(alone, &request.into()) else {
+            let Some(hash) = driver
+                .cache
+                .missing_subject(alone, &request.into(), Operation::Check)
+            else {
                 panic!("{user} stands apart already")
             };
             driver.with_callers(alone, |it, cx| {
@@ -262,7 +356,7 @@ mod tests {
         let request = CheckRequest::new("k1").by_user("late");
         let hash = driver
             .cache
-            .missing_subject(alone, &request.into())
+            .missing_subject(alone, &request.into(), Operation::Check)
             .unwrap();
         driver.with_callers(alone, |it, cx| {
             it.add_subject(cx, hash, (of, Named::new(request.user, None)), 0, None);
@@ -325,7 +419,7 @@ mod tests {
         for minutes in 1..=2 {
             let later = NOW.plus_ms(minutes * IDLE_MS);
             for _ in 0..=SUBJECTS_MAX / TURNS_MAX {
-                driver.callers.forget_idle_subjects(later);
+                driver.with_callers(later, |it, cx| it.forget_idle_subjects(cx));
             }
             let left = if minutes == 1 { used } else { 0 };
             assert!(driver.callers.registry.subjects() as u64 <= left);

@@ -119,7 +119,7 @@ impl Callers {
     }
 
     /// Moves a caller to the windows that contain the current ledger time.
-    fn roll(&mut self, cx: &mut Context<'_>, hash: Hash) {
+    pub(super) fn roll(&mut self, cx: &mut Context<'_>, hash: Hash) {
         let time = cx.catalog.ledger_time(cx.now);
         let (Some((before, used_at)), Some(origin)) =
             (self.registry.caller(hash), self.registry.origin(hash))

@@ -253,6 +253,22 @@ impl Leases {
         }
     }
 
+    /// Handles an issuer's word that it has no room for the subject of an account.
+    pub(super) fn handle_no_room(&mut self, now: Mono, account: &AccountId) {
+        if let Some(cell) = self.lessee.cell(account) {
+            cell.no_room().set(now);
+            self.lessee.handle_no_room(account);
+            self.waiters.wake(account);
+        }
+    }
+
+    /// True if this usage passed without units because the issuer had no room for its subject. It is not
+    /// reported on that quota, because the ledger would make the row that it had no room for.
+    pub(super) fn had_no_room(&self, line: &SpentLine) -> bool {
+        line.leased == 0
+            && (self.lessee.cell(&line.account)).is_some_and(|it| it.no_room().is_set())
+    }
+
     /// Wakes all checks that wait for an account whose window has ended.
     pub(super) fn wake_all(&mut self, account: &AccountId) {
         self.waiters.wake(account);

@@ -152,7 +152,7 @@ impl Waiters {
         Some(promised.saturating_add(largest.max(batch)))
     }
 
-    /// Wakes all checks that wait for an account whose window has ended.
+    /// Wakes all checks that wait for an account.
     pub(super) fn wake(&mut self, account: &AccountId) {
         let ids = self.by_account.get(account).into_iter().flatten();
         for id in ids.copied().collect::<Vec<_>>() {

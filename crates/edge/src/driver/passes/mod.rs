@@ -112,7 +112,8 @@ impl Sources<'_> {
         let date = self.date.unwrap_or_default();
         let date = LedgerTime(date.0.saturating_sub(now.since_ms(self.cells_at)));
         let mut add = |caller: &Caller, usage: &Usage, admitted: LedgerTime| {
-            let item = caller.item(usage, admitted);
+            let mut item = caller.item(usage, admitted);
+            item.spent.retain(|line| !self.leases.had_no_room(line));
             item.spent
                 .iter()
                 .for_each(|line| self.leases.note_reported(line));

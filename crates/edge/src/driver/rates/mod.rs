@@ -33,7 +33,7 @@ const PERMITS_COME_MS: u64 = 1000 + DIVIDE_MS;
 /// The most rates that are kept open only to repay their debts.
 const DEBTORS_MAX: usize = 100_000;
 
-/// The most rates that are kept open only because their shares have units.
+/// The most rates that are kept open only because they have units, are busy or were refused.
 const HOLDERS_MAX: usize = 100_000;
 
 /// The sharer, the deadlines of its shares, and the checks that wait for it.
@@ -153,6 +153,16 @@ impl Rates {
         }
     }
 
+    /// Handles an issuer's word that it has no room for the subject of an account.
+    pub(super) fn handle_no_room(&mut self, now: Mono, account: &AccountId) {
+        if let Some(cell) = self.sharer.cell(account) {
+            cell.no_room().set(now);
+            // There is no bucket that could take the debt.
+            cell.if_uneven(|now, balance| balance.repay(balance.debt(now)));
+            self.sharer.handle_no_room(account);
+        }
+    }
+
     /// Wakes the check that has waited longest for a permit that was just released.
     pub(super) fn handle_released(&mut self, account: &AccountId) {
         let mut waiting = self
@@ -227,20 +237,24 @@ impl Rates {
     /// time of the last pass, if passes have left some accounts out.
     ///
     /// Closing a rate would discard the units of its share, and a slow rate takes long to refill them.
-    /// It therefore stays open until the unused share has gone back to its issuer.
+    /// It therefore stays open until the unused share has gone back to its issuer. The rate of a quiet
+    /// subject has no share, and stays only if it was refused.
     pub(super) fn observe(&mut self, now: Mono, since: Option<Mono>) {
         if let Some(since) = since {
             self.sharer.skip_until(since);
         }
         self.sharer.observe(now);
         let (mut debtors, mut holders) = (Vec::new(), 0);
-        self.sharer.let_go(now, |account, cell| {
+        self.sharer.let_go(now, |account, cell, is_busy| {
             let owes = debtors.len() < DEBTORS_MAX && cell.debt() > 0;
             debtors.extend(owes.then(|| account.clone()));
             if owes || !cell.is_unshared() {
                 return false;
             }
-            let is_kept = holders < HOLDERS_MAX && !cell.is_of_permits() && cell.level() > 0;
+            let is_refused = account.names_a_caller() && cell.is_exhausted(now);
+            let is_kept = holders < HOLDERS_MAX
+                && !cell.is_of_permits()
+                && (is_busy || is_refused || cell.level() > 0);
             holders += usize::from(is_kept);
             !is_kept
         });
@@ -253,7 +267,7 @@ impl Rates {
     /// Gives the shares back to their issuers, for a graceful shutdown.
     pub(super) fn leave(&mut self, now: Mono) {
         // Reading a debt repays it from the share, and those units must not go back as well.
-        self.sharer.let_go(now, |_, cell| {
+        self.sharer.let_go(now, |_, cell, _| {
             cell.debt();
             false
         });
