@@ -108,8 +108,14 @@ impl Fatal {
     }
 
     /// Runs a part of the node; it stops where that panics.
-    pub(crate) async fn guard(self, what: &'static str, part: impl Future<Output = ()>) {
-        or_report(what, part, |words| self.report(words)).await;
+    ///
+    /// The result is boxed, because tokio compiles its code for tasks again for each type of future.
+    pub(crate) fn guard(
+        self,
+        what: &'static str,
+        part: impl Future<Output = ()> + Send + 'static,
+    ) -> futures::future::BoxFuture<'static, ()> {
+        Box::pin(async move { or_report(what, part, |words| self.report(words)).await })
     }
 
     /// The node is to stop.

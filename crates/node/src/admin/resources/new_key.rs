@@ -146,7 +146,7 @@ pub(in crate::admin) async fn create_labeled_key(
         entry,
     )?;
     let file = |catalog: &Catalog| new_entries(catalog, &[(&key.resource, &key.entry)]);
-    let (revision, _) = write::apply(state, about, hash, Some(&key.credential), file).await?;
+    let (revision, _) = write::apply(state, about, hash, Some(&key.credential), &file).await?;
     let created = CreatedKey::Bearer {
         revision: revision.to_string(),
         key: key.id.to_string(),

@@ -59,7 +59,7 @@ pub(super) async fn sign_up(writer: Writer, body: Body) -> Created<SignedUp> {
         (&key.resource, &key.entry),
     ];
     let file = |catalog: &Catalog| new_entries(catalog, &entries);
-    let (revision, _) = write::apply(state, &about, hash, Some(&key.credential), file).await?;
+    let (revision, _) = write::apply(state, &about, hash, Some(&key.credential), &file).await?;
 
     let signed_up = SignedUp {
         revision: revision.to_string(),

@@ -35,6 +35,10 @@ pub(super) type Created<T> = Result<(StatusCode, Changed<T>), Problem>;
 /// The response to a request that updated a resource.
 pub(super) type Updated<T> = Result<Changed<T>, Problem>;
 
+/// Makes a catalog file from the current catalog. It is a trait object so that [`apply`] is compiled once,
+/// and not again for every handler.
+type BuildFile<'a> = dyn Fn(&Catalog) -> Result<Value, Problem> + Sync + 'a;
+
 /// What every handler that writes resources needs from the node and the request.
 pub(super) struct Writer {
     pub(super) state: Arc<AdminState>,
@@ -77,7 +81,7 @@ impl Writer {
         let (about, entry) = self.split(request)?;
         let hash = request_hash("create", &resource, &entry);
         let file = |catalog: &Catalog| new_entries(catalog, &[(&resource, &entry)]);
-        let (revision, _) = apply(&self.state, &about, hash, None, file).await?;
+        let (revision, _) = apply(&self.state, &about, hash, None, &file).await?;
         let row = rows::read(&self.state, &resource).await?;
         Ok((StatusCode::CREATED, (Extension(revision), Json(row))))
     }
@@ -97,7 +101,7 @@ impl Writer {
             let entry = patched(&resource, entry, &patch);
             Ok(json!({ resource.table(): resource.table_with(entry) }))
         };
-        let (revision, warnings) = apply(&self.state, &about, hash, None, file).await?;
+        let (revision, warnings) = apply(&self.state, &about, hash, None, &file).await?;
         let mut row: T = rows::read(&self.state, &resource).await?;
         row.set_warnings(warnings);
         Ok((Extension(revision), Json(row)))
@@ -166,7 +170,7 @@ pub(super) async fn apply(
     about: &About,
     request: [u8; 32],
     secret: Option<&str>,
-    build: impl Fn(&Catalog) -> Result<Value, Problem>,
+    build: &BuildFile<'_>,
 ) -> Result<(Revision, Vec<String>), Problem> {
     // The ledger knows a repeated request by its guard, so this is enough to fetch the first reply.
     let guard = Guard {
@@ -181,7 +185,7 @@ pub(super) async fn apply(
     let until = clock::mono().plus_ms(CHANGE_DEADLINE_MS);
     loop {
         catch_up(&*state.consensus).await?;
-        let (command, warnings) = next_attempt(state, &repeat, request, &build)?;
+        let (command, warnings) = next_attempt(state, &repeat, request, build)?;
         let is_conditional = command.base_revision.is_some();
         let reply = match secret {
             Some(secret) => submit_with_secret(state, command, secret).await?,
@@ -208,7 +212,7 @@ fn next_attempt(
     state: &AdminState,
     repeat: &AdminCommand,
     request: [u8; 32],
-    build: impl Fn(&Catalog) -> Result<Value, Problem>,
+    build: &BuildFile<'_>,
 ) -> Result<(AdminCommand, Vec<String>), Problem> {
     let pepper = pepper(state)?;
     let ledger = state.ledger.read();
