@@ -4,6 +4,7 @@
 //! ones.
 
 use crate::process::{Exit, PROGRAM, Process, Said, run, until};
+use crate::repeats::when_available;
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -295,10 +296,7 @@ impl Cluster {
     /// Runs a command until the cluster is available. Changes must have an idempotency key.
     pub(crate) fn when_available(&self, line: &str) -> Said {
         let words: Vec<_> = line.split(' ').collect();
-        until(line, || {
-            let said = self.admin_for_people(&words);
-            (said.exit() != Exit::Unavailable).then_some(said)
-        })
+        when_available(line, || self.admin_for_people(&words))
     }
 
     /// An operator's command.

@@ -4,6 +4,7 @@ use crate::cluster::Cluster;
 use crate::guarding::setup::{address, greeting, start_dev};
 use crate::process::{Exit, get, post, run, until};
 use crate::quota::{allow, reason};
+use crate::repeats::when_available;
 use crate::{check, credential_under, usage};
 use serde_json::{Value, json};
 
@@ -177,9 +178,11 @@ fn a_graceful_restart_keeps_the_burst_through_the_saved_buckets() {
     let key = run(dir.path(), &create.split(' ').collect::<Vec<_>>(), &[]).json(Exit::Ok);
     let body = json!({"credential": key["credential"]}).to_string();
     let reason = |printed: &str| {
-        let (_, answer) = post(&address(&greeting(printed)["http"]), "/v1/check", &body)?;
-        let reason = serde_json::from_str::<Value>(&answer).unwrap()["reason"].take();
-        (reason != "unavailable").then_some(reason)
+        let edge = address(&greeting(printed)["http"]);
+        let mut answer: Value = when_available("a decision", || {
+            serde_json::from_str(&post(&edge, "/v1/check", &body).unwrap().1).unwrap()
+        });
+        answer["reason"].take()
     };
     dev.stop();
 
@@ -187,7 +190,7 @@ fn a_graceful_restart_keeps_the_burst_through_the_saved_buckets() {
     for number in 1..=4 {
         // The buckets arrive through the log, a moment after the start.
         until(&format!("check {number} of 4 to be admitted"), || {
-            reason(&printed).filter(|reason| reason == "ok")
+            (reason(&printed) == "ok").then_some(())
         });
     }
     dev.stop();
@@ -195,5 +198,5 @@ fn a_graceful_restart_keeps_the_burst_through_the_saved_buckets() {
     // Without the file, the rest of the burst is gone.
     std::fs::remove_file(dir.path().join(".tollgate/node/buckets")).unwrap();
     let (_dev, printed) = start();
-    assert_eq!(until("a decision", || reason(&printed)), "rate_limited");
+    assert_eq!(reason(&printed), "rate_limited");
 }

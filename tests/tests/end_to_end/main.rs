@@ -25,13 +25,16 @@ mod process;
 mod quota;
 mod released_cluster;
 mod released_edge;
+mod repeats;
 mod revocation;
 mod seller;
 mod stored_data;
+mod subjects;
 mod tools;
 
 use cluster::Cluster;
 use process::{Exit, get, post, run, until};
+use repeats::when_available;
 use serde_json::Value;
 
 /// The customer and the license of `cluster/catalog.toml`.
@@ -43,6 +46,11 @@ fn check(cluster: &Cluster, credential: &str) -> Value {
     let body =
         format!(r#"{{"credential":"{credential}","method":"GET","path":"/v1/orders/7","cost":1}}"#);
     ask(cluster, "/v1/check", &body)
+}
+
+/// Works like [`check`], and repeats a check that is `unavailable`, which spends nothing.
+fn decision(cluster: &Cluster, credential: &str) -> Value {
+    when_available("a decision", || check(cluster, credential))
 }
 
 fn ask(cluster: &Cluster, door: &str, body: &str) -> Value {
@@ -220,11 +228,7 @@ fn the_files_of_cluster_lead_from_certificates_to_a_settled_unit() {
     what_is_exported_is_applied_without_a_change(&cluster);
 
     cluster.start_edge();
-    // A check waits 2 s for its first units, less than a busy machine may need; a refusal as unavailable spends none.
-    let answer = until("a decision", || {
-        let answer = check(&cluster, credential);
-        (answer["reason"] != "unavailable").then_some(answer)
-    });
+    let answer = decision(&cluster, credential);
     assert_eq!(answer["allowed"], true, "{answer}");
     assert_eq!(answer["customer"], CUSTOMER);
     let limits: Vec<_> = answer["limits"]
@@ -374,15 +378,15 @@ fn a_slow_rate_has_its_burst_once_through_planned_moves_beside_an_edge_that_was_
         let status = cluster.admin(&["status"]).json(Exit::Ok);
         (status[0]["sessions"]["absent"] == 1).then_some(())
     });
-    let reason = |user: usize| {
+    let answer = |user: usize| {
         let body = format!(r#"{{"credential":"{credential}","user":"u{user}"}}"#);
-        ask(&cluster, "/v1/check", &body)["reason"].take()
+        ask(&cluster, "/v1/check", &body)
     };
     // An answer that comes too late takes its unit along: so each try is another user's.
     let mut users = 0..;
     let mut newcomer = || {
         until("a new user's unit", || {
-            users.next().filter(|user| reason(*user) == "ok")
+            users.next().filter(|user| answer(*user)["reason"] == "ok")
         })
     };
     let first = newcomer();
@@ -393,10 +397,8 @@ fn a_slow_rate_has_its_burst_once_through_planned_moves_beside_an_edge_that_was_
                 (cluster.admin(&words).exit() == Exit::Ok).then_some(())
             });
             newcomer();
-            let again = until("a decision", || {
-                Some(reason(first)).filter(|said| said != "unavailable")
-            });
-            assert_eq!(again, "rate_limited", "after {verb} {node}");
+            let again = when_available("a decision", || answer(first));
+            assert_eq!(again["reason"], "rate_limited", "after {verb} {node}");
         }
     }
 }

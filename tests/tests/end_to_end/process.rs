@@ -1,5 +1,6 @@
 //! Runs the binary as a command or a long-lived process, and speaks minimal HTTP to it.
 
+use crate::repeats;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fmt;
@@ -50,6 +51,7 @@ impl Exit {
 }
 
 /// What a command said.
+#[derive(Debug)]
 pub(crate) struct Said(Output);
 
 impl fmt::Display for Said {
@@ -160,6 +162,7 @@ impl Process {
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
+        repeats::note_fault();
         self.0.signal(signal).unwrap();
     }
 
@@ -190,6 +193,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        repeats::note_fault();
         if std::thread::panicking() {
             eprintln!("--- the output of {}\n{}", self.0.name, self.said());
         }

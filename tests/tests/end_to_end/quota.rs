@@ -1,8 +1,8 @@
 //! Helpers for tests that use up one quota and then look at the ledger.
 
 use crate::cluster::Cluster;
-use crate::process::{Exit, until};
-use crate::{check, credential_under, usage};
+use crate::process::Exit;
+use crate::{credential_under, decision, usage};
 use serde_json::json;
 
 /// Applies a catalog with one balance of `quota` units, and returns a credential for it.
@@ -19,7 +19,7 @@ pub(crate) fn credential_with_quota(cluster: &Cluster, quota: u64) -> String {
     credential_under(cluster, &catalog)
 }
 
-/// Makes checks until `count` are allowed. Only `unavailable` is retried, for a busy machine.
+/// Makes checks until `count` are allowed.
 pub(crate) fn allow(cluster: &Cluster, credential: &str, count: u64) {
     for _ in 0..count {
         assert_eq!(reason(cluster, credential), "ok");
@@ -28,11 +28,10 @@ pub(crate) fn allow(cluster: &Cluster, credential: &str, count: u64) {
 
 /// The reason of the first check that is not `unavailable`.
 pub(crate) fn reason(cluster: &Cluster, credential: &str) -> String {
-    until("a decision", || {
-        let answer = check(cluster, credential);
-        let reason = answer["reason"].as_str().unwrap();
-        (reason != "unavailable").then(|| reason.to_owned())
-    })
+    decision(cluster, credential)["reason"]
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
 /// Checks that exactly `quota` checks are allowed, and that the ledger settles exactly those.

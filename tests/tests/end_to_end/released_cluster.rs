@@ -1,21 +1,33 @@
-//! Upgrades a cluster of release 0.2.0 under traffic, and checks its bills. The edge stays at 0.2.0 until
-//! the next period has begun.
+//! Upgrades a cluster of release 0.2.0 or 0.3.0 under traffic, and checks its bills. The edge stays at
+//! that release until the next period has begun.
 //!
-//! `cargo xtask old-edge` builds that binary, names it in `TOLLGATE_BINARY_0_2` and runs this test.
+//! `cargo xtask old-edge` builds those binaries, names them in variables and runs these tests.
 
 use crate::process::{PROGRAM, post, until};
 use crate::seller::{DECEMBER, Seller};
 use serde_json::{Value, json};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
+use tollgate_core::protocol::version::CLUSTER_VERSION;
 
 const DAY_S: i64 = 24 * 3600;
 
 #[test]
 #[ignore = "needs the released binary: run `cargo xtask old-edge`"]
-fn a_rolling_upgrade_keeps_closed_statements_and_completes_open_ones() {
-    let Some(released) = std::env::var_os("TOLLGATE_BINARY_0_2") else {
-        panic!("set TOLLGATE_BINARY_0_2, or run `cargo xtask old-edge`");
+fn a_rolling_upgrade_from_0_2_keeps_closed_statements_and_completes_open_ones() {
+    bills_survive_an_upgrade("TOLLGATE_BINARY_0_2", 3);
+}
+
+#[test]
+#[ignore = "needs the released binary: run `cargo xtask old-edge`"]
+fn a_rolling_upgrade_from_0_3_keeps_closed_statements_and_completes_open_ones() {
+    bills_survive_an_upgrade("TOLLGATE_BINARY_0_3", 4);
+}
+
+/// `variable` names the released binary, whose clusters have `cluster_version`.
+fn bills_survive_an_upgrade(variable: &str, cluster_version: u32) {
+    let Some(released) = std::env::var_os(variable) else {
+        panic!("set {variable}, or run `cargo xtask old-edge`");
     };
     let mut seller = Seller::new();
     seller.cluster.program = std::fs::canonicalize(released).unwrap();
@@ -38,7 +50,7 @@ fn a_rolling_upgrade_keeps_closed_statements_and_completes_open_ones() {
         "statement close --license closed --period {DECEMBER}"
     ));
 
-    upgrade_under_traffic(&mut seller);
+    upgrade_under_traffic(&mut seller, cluster_version);
     seller.change("license update new-day --billing-day 15");
     seller.change("customer update to-azores --time-zone Atlantic/Azores");
     seller.change("license update upgrade --plan large");
@@ -88,7 +100,7 @@ fn a_rolling_upgrade_keeps_closed_statements_and_completes_open_ones() {
 }
 
 /// Replaces one node after the other and raises the cluster version, while `busy` makes checks.
-fn upgrade_under_traffic(seller: &mut Seller) {
+fn upgrade_under_traffic(seller: &mut Seller, cluster_version: u32) {
     let edge = seller.cluster.edge_address();
     let body = json!({ "credential": seller.credentials["busy"] }).to_string();
     let (running, stopped) = mpsc::channel::<()>();
@@ -111,7 +123,8 @@ fn upgrade_under_traffic(seller: &mut Seller) {
         seller.cluster.restart_oldest_node(node);
         await_more_usage(seller);
     }
-    assert_eq!(seller.change("cluster upgrade")["changed"], 1);
+    let changed = u32::from(cluster_version < CLUSTER_VERSION);
+    assert_eq!(seller.change("cluster upgrade")["changed"], changed);
     await_more_usage(seller);
     drop(running);
     *seller.admitted.entry("busy").or_default() += traffic.join().unwrap();

@@ -2,6 +2,7 @@
 
 use crate::guarding::client::{bearer, request};
 use crate::process::{Exit, Process, Said, post, run, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -156,9 +157,8 @@ fn portal_sessions_go_on(fixture: &Fixture) {
         let tokens = fixture.expected(&format!("portal-{prefix}.json"));
         let ask = |start, token: &str| {
             let header = bearer(tokens[token].as_str().unwrap());
-            until(start, || {
-                Some(request(PORTAL.parse().unwrap(), start, &[&header]))
-                    .filter(|it| it.status != 503)
+            when_available(start, || {
+                request(PORTAL.parse().unwrap(), start, &[&header])
             })
         };
         ask("POST /portal/v1/open", "link").problem(401);
@@ -237,10 +237,7 @@ fn only_the_command_raises_the_version(fixture: &Fixture, stored: u32) {
         "--idempotency-key",
         "once",
     ];
-    let done = until("a leader that answers", || {
-        let said = fixture.admin(ALL_NODES, &upgrade);
-        (said.exit() != Exit::Unavailable).then(|| said.json(Exit::Ok))
-    });
+    let done = when_available("the upgrade", || fixture.admin(ALL_NODES, &upgrade)).json(Exit::Ok);
     let changed = u32::from(stored < CLUSTER_VERSION);
     assert_eq!(
         done,

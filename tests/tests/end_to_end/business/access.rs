@@ -1,6 +1,7 @@
 //! Admin tokens, approvals and the evidence for auditors, through the command line and plain HTTP.
 
 use crate::process::{DEADLINE, Exit, PROGRAM, Process, Said, run, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
@@ -84,9 +85,7 @@ impl Dev {
     }
 
     fn http(&self, start: &str, headers: &[&str], body: &str) -> (u16, String) {
-        until("a response other than 503", || {
-            (self.try_http(start, headers, body)).filter(|(status, _)| *status != 503)
-        })
+        when_available(start, || self.try_http(start, headers, body).unwrap())
     }
 }
 
@@ -181,7 +180,10 @@ fn other_sites_cannot_make_changes_and_anonymous_clients_leave_room() {
     });
     dev.text("key list");
     drop(idle);
-    assert_eq!(dev.http("GET /admin/v1/me", &[&auth], "").0, 200);
+    let (status, _) = until("the node to notice that the connections are closed", || {
+        dev.try_http("GET /admin/v1/me", &[&auth], "")
+    });
+    assert_eq!(status, 200);
 }
 
 #[test]

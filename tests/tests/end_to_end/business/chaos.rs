@@ -67,10 +67,7 @@ fn chaos(cluster: &Cluster, hooks: &str, options: &str) -> Said {
 
 /// Runs an admin command until the cluster answers it.
 fn admin(cluster: &Cluster, line: &str) -> Value {
-    until(line, || {
-        let said = cluster.admin(&Vec::from_iter(line.split(' ')));
-        (said.exit() != Exit::Unavailable).then(|| said.json(Exit::Ok))
-    })
+    cluster.done(line)
 }
 
 fn rows(listing: &Value) -> impl Iterator<Item = &Value> {

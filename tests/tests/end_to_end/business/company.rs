@@ -37,10 +37,7 @@ impl Company {
 
     /// Repeats a command for as long as the cluster is unavailable.
     pub(super) fn run(&self, line: &str) -> Said {
-        let words = Vec::from_iter(line.split(' '));
-        until(line, || {
-            Some(self.cluster.admin_for_people(&words)).filter(|it| it.exit() != Exit::Unavailable)
-        })
+        self.cluster.when_available(line)
     }
 
     pub(super) fn read(&self, line: &str) -> Value {

@@ -230,11 +230,7 @@ fn a_node_does_not_connect_to_loopback_unless_its_configuration_allows_it() {
     mock.set_nonblocking(true).unwrap();
     let mut cluster = Cluster::elsewhere();
     cluster.start_nodes();
-    let answer = |line: &str| {
-        let words = Vec::from_iter(line.split(' '));
-        let is_answered = |said: &Said| said.exit() != Exit::Unavailable;
-        until(line, || Some(cluster.admin(&words)).filter(is_answered)).json(Exit::Ok)
-    };
+    let answer = |line: &str| cluster.done(line);
     let url = format!("https://{}/in", mock.local_addr().unwrap());
     for line in [
         "apply -f catalog.toml",

@@ -1,6 +1,7 @@
 //! `cluster init`, settings from the environment, `config check`, JSON logs and `status --wait`.
 
 use crate::process::{Exit, PROGRAM, Process, Said, post, run, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -80,12 +81,7 @@ fn a_cluster_starts_from_the_files_of_cluster_init() {
 
     let catalog = include_str!("../../../../cluster/catalog.toml");
     fs::write(home.join("catalog.toml"), catalog).unwrap();
-    let change = |line: &str| {
-        until("a leader to accept the change", || {
-            let said = admin(line);
-            (said.exit() != Exit::Unavailable).then(|| said.json(Exit::Ok))
-        })
-    };
+    let change = |line: &str| when_available(line, || admin(line)).json(Exit::Ok);
     change("apply -f catalog.toml --reason test");
     let key = change("key create --license acme-starter --reason test");
 

@@ -140,7 +140,7 @@ fn the_admin_api_shows_the_edges_and_their_checks() {
             (shown == expected).then_some(())
         });
     };
-    listed_as(&cluster, json!(["a", true, 4, true]));
+    listed_as(&cluster, json!(["a", true, 5, true]));
     // It closes its session, which is then no longer listed.
     cluster.stop_edge();
     listed_as(&cluster, json!([null, null, null, false]));

@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::process::{Exit, Said, post, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::fs;
@@ -100,10 +101,7 @@ fn start() -> Cluster {
 }
 
 fn run(cluster: &Cluster, line: &str) -> Said {
-    let words: Vec<&str> = line.split(' ').collect();
-    until("the cluster to be available", || {
-        Some(cluster.admin_for_people(&words)).filter(|said| said.exit() != Exit::Unavailable)
-    })
+    cluster.when_available(line)
 }
 
 fn text(cluster: &Cluster, line: &str) -> String {
@@ -169,9 +167,8 @@ fn a_large_file_is_validated_whole_and_applied_in_steps() {
     let applying = thread::spawn(move || {
         let line = format!("apply -f large.toml --reason test --tls-dir tls --addr {addresses}");
         let words: Vec<&str> = line.split(' ').collect();
-        until("the cluster to be available", || {
-            Some(crate::process::run(&dir, &words, &[])).filter(|it| it.exit() != Exit::Unavailable)
-        })
+        crate::repeats::note_fault();
+        when_available(&line, || crate::process::run(&dir, &words, &[]))
     });
     let has_begun = || {
         let said = cluster.admin(&["key", "list", "--license", "l-1"]);

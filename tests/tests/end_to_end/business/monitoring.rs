@@ -165,9 +165,7 @@ fn dashboard_queries() -> Vec<String> {
 
 /// Makes a change, and repeats it for as long as the cluster is unavailable.
 fn change(cluster: &Cluster, line: &str) -> Value {
-    let words = Vec::from_iter(line.split(' ').chain(["--reason", "test"]));
-    let is_answered = |said: &Said| said.exit() != Exit::Unavailable;
-    until(line, || Some(cluster.admin(&words)).filter(is_answered)).json(Exit::Ok)
+    cluster.done(&format!("{line} --reason test"))
 }
 
 /// A peek and a shadow limit refuse nothing, so only the three checks count.

@@ -2,6 +2,7 @@
 
 use super::setup::Setup;
 use crate::process::{Exit, post, run, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,16 +14,14 @@ const GUIDE: &str = include_str!("../../../../docs/guides/seats.md");
 /// True if the edge admits the user, and false if it refuses the user a seat.
 fn is_seated(edge: SocketAddr, credential: &str, user: &str) -> bool {
     let body = json!({ "credential": credential, "user": user }).to_string();
-    until("a decision about a seat", || {
-        let (_, answer) = post(&edge, "/v1/check", &body)?;
-        let answer: Value = serde_json::from_str(&answer).unwrap();
-        match answer["reason"].as_str() {
-            Some("ok") => Some(true),
-            Some("seat_limit") => Some(false),
-            Some("unavailable") => None,
-            _ => panic!("{answer}"),
-        }
-    })
+    let answer: Value = when_available("a decision about a seat", || {
+        serde_json::from_str(&post(&edge, "/v1/check", &body).unwrap().1).unwrap()
+    });
+    match answer["reason"].as_str() {
+        Some("ok") => true,
+        Some("seat_limit") => false,
+        _ => panic!("{answer}"),
+    }
 }
 
 #[test]

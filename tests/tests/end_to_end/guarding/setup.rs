@@ -2,6 +2,7 @@
 
 use super::upstream::Upstream;
 use crate::process::{Exit, PROGRAM, Process, run, until};
+use crate::repeats;
 use serde_json::Value;
 use std::fs;
 use std::net::SocketAddr;
@@ -102,6 +103,7 @@ impl Setup {
             if let Some(edge) = setup.edge.take() {
                 edge.stop();
             }
+            repeats::note_recovery();
         }
     }
 

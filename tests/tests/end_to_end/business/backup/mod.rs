@@ -91,10 +91,7 @@ fn admin(cluster: &Cluster, line: &str) -> Said {
 
 /// Repeats a command while the cluster is unavailable.
 fn done(cluster: &Cluster, line: &str) -> Value {
-    let said = until(line, || {
-        Some(admin(cluster, line)).filter(|said| said.exit() != Exit::Unavailable)
-    });
-    said.json(Exit::Ok)
+    cluster.done(line)
 }
 
 fn started() -> Cluster {

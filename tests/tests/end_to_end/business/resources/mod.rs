@@ -6,7 +6,8 @@ mod requests;
 mod signups;
 mod subscriptions;
 
-use crate::process::{DEADLINE, Exit, PROGRAM, Process, Said, run, until};
+use crate::process::{DEADLINE, PROGRAM, Process, Said, run, until};
+use crate::repeats::when_available;
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -58,9 +59,7 @@ impl Dev {
     /// Runs a command whose words are separated by `|`.
     fn run(&self, line: &str) -> Said {
         let words: Vec<&str> = line.split('|').collect();
-        until("the node to be available", || {
-            Some(run(self.dir.path(), &words, &[])).filter(|said| said.exit() != Exit::Unavailable)
-        })
+        when_available(line, || run(self.dir.path(), &words, &[]))
     }
 
     /// Runs a command that changes something.
@@ -105,7 +104,7 @@ impl Api {
             "{start} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {length}\r\n\
              authorization: Bearer {token}\r\nx-tollgate-reason: a test\r\n{headers}\r\n\r\n{body}"
         );
-        until("the node to be available", || {
+        when_available(&start, || {
             let mut stream = TcpStream::connect(address).unwrap();
             stream.set_read_timeout(Some(DEADLINE)).unwrap();
             stream.write_all(request.as_bytes()).unwrap();
@@ -118,7 +117,7 @@ impl Api {
                 head.contains("application/problem+json"),
                 "{response}"
             );
-            (status < 503).then(|| (status, serde_json::from_str(body).unwrap()))
+            (status, serde_json::from_str::<Value>(body).unwrap())
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Dev;
 use crate::process::{Exit, Said, post, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tollgate_core::base::time::LedgerTime;
@@ -46,10 +47,9 @@ fn start(fields: &str) -> (Dev, Value) {
 }
 
 fn check(dev: &Dev, request: &Value) -> Value {
-    until("a decision", || {
-        let (_, answer) = post(&dev.edge, "/v1/check", &request.to_string())?;
-        let answer: Value = serde_json::from_str(&answer).unwrap();
-        (answer["reason"] != "unavailable").then_some(answer)
+    when_available("a decision", || {
+        let (_, answer) = post(&dev.edge, "/v1/check", &request.to_string()).unwrap();
+        serde_json::from_str(&answer).unwrap()
     })
 }
 

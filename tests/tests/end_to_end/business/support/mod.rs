@@ -7,6 +7,7 @@ mod questions;
 use crate::cluster::Cluster;
 use crate::guarding::client::{Connection, Response, bearer};
 use crate::process::until;
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::fs;
 use std::net::SocketAddr;
@@ -43,13 +44,9 @@ scopes = ["export"]
 limit = [{ name = "calls", quota = 10000, window = "open" }]
 "#;
 
-/// Sends a request with a bearer token. `start` is its method and target. On a busy machine a leader may
-/// not hear from its majority in time, and the answer then asks for the request to be repeated.
+/// Sends a request with a bearer token. `start` is its method and target.
 fn send(address: SocketAddr, token: &str, start: &str, headers: &[&str], body: &Value) -> Response {
-    until(start, || {
-        let response = send_once(address, token, start, headers, body);
-        (response.status != 503).then_some(response)
-    })
+    when_available(start, || send_once(address, token, start, headers, body))
 }
 
 fn send_once(

@@ -5,6 +5,7 @@ use super::super::setup::Setup;
 use crate::cluster::Cluster;
 use crate::process::{Exit, get, post, run, until};
 use crate::quota::credential_with_quota;
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use tollgate_core::base::ids::Slot;
@@ -45,11 +46,10 @@ fn metric(address: SocketAddr, name: &str) -> u64 {
 
 /// The first answer of an endpoint that is not `unavailable`.
 fn decide(edge: SocketAddr, endpoint: &str, body: &Value) -> Value {
-    until("a decision", || {
-        let (status, answer) = post(&edge, endpoint, &body.to_string())?;
+    when_available(endpoint, || {
+        let (status, answer) = post(&edge, endpoint, &body.to_string()).unwrap();
         assert_eq!(status, 200, "{answer}");
-        let answer: Value = serde_json::from_str(&answer).unwrap();
-        (answer["reason"] != "unavailable").then_some(answer)
+        serde_json::from_str(&answer).unwrap()
     })
 }
 
@@ -159,11 +159,8 @@ fn the_penalty_box_holds_only_the_one_who_ignores_refusals() {
     assert_eq!(metric(setup.http, "tollgate_penalty_refusals_total"), 6);
 
     // The proxy shares the box, and its public routes stay open.
-    let proxied = |start: &str| {
-        until("an answer of the proxy", || {
-            Some(request(setup.proxy, start, &[&bearer(&whole)])).filter(|it| it.status != 503)
-        })
-    };
+    let proxied =
+        |start: &str| when_available(start, || request(setup.proxy, start, &[&bearer(&whole)]));
     let refused = proxied("GET /orders");
     let detail = refused.problem(429)["detail"].take();
     assert!(

@@ -3,6 +3,7 @@
 use crate::guarding::client::Connection;
 use crate::guarding::setup::Setup;
 use crate::process::{Exit, Said, run_with_input, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use tollgate_core::base::hex;
 use tollgate_core::model::identity::Lookup;
@@ -232,10 +233,7 @@ fn thousands_of_keys_are_imported_and_work() {
                 let mut connection = Connection::open(edge);
                 let share = (0..count).step_by(stride).skip(first).step_by(CONNECTIONS);
                 for (license, key) in share.map(row) {
-                    let answer = until("a decision", || {
-                        Some(check(&mut connection, &key))
-                            .filter(|it| it["reason"] != "unavailable")
-                    });
+                    let answer = when_available("a decision", || check(&mut connection, &key));
                     assert_eq!(answer["reason"], "ok", "{answer}");
                     assert_eq!(answer["license"], license);
                 }

@@ -3,6 +3,7 @@
 use super::super::client::{Response, request};
 use super::super::setup::Setup;
 use crate::process::{post, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::fs;
 use std::net::SocketAddr;
@@ -17,17 +18,13 @@ fn catalog() -> &'static str {
 fn get_from(proxy: SocketAddr, address: &str, path: &str, more: &[&str]) -> Response {
     let forwarded = format!("X-Forwarded-For: {address}");
     let headers = [&[&*forwarded], more].concat();
-    until("an answer other than 503", || {
-        let response = request(proxy, &format!("GET {path}"), &headers);
-        (response.status != 503).then_some(response)
-    })
+    when_available(path, || request(proxy, &format!("GET {path}"), &headers))
 }
 
 fn check(edge: SocketAddr, body: &Value) -> (u16, Value) {
-    until("a decision", || {
-        let (status, answer) = post(&edge, "/v1/check", &body.to_string())?;
-        let answer: Value = serde_json::from_str(&answer).unwrap();
-        (answer["reason"] != "unavailable").then_some((status, answer))
+    when_available("a decision", || {
+        let (status, answer) = post(&edge, "/v1/check", &body.to_string()).unwrap();
+        (status, serde_json::from_str(&answer).unwrap())
     })
 }
 

@@ -6,6 +6,7 @@ use super::super::setup::Setup;
 use super::super::upstream;
 use super::signer::Signer;
 use crate::process::{DEADLINE, post, until};
+use crate::repeats::when_available;
 use crate::tools;
 use axum::Router;
 use axum::body::Body;
@@ -124,12 +125,13 @@ impl World {
         changes: &[&Value],
         tamper: impl Fn(&mut Signed),
     ) -> (Signed, Response) {
-        until("a decision", || {
-            let mut request = self.sign(changes);
-            tamper(&mut request);
-            let response = request.send(front);
-            (response.status != 503).then_some((request, response))
-        })
+        let mut sent = None;
+        let response = when_available("a decision", || {
+            let request = sent.insert(self.sign(changes));
+            tamper(request);
+            request.send(front)
+        });
+        (sent.unwrap(), response)
     }
 
     fn call(&mut self, front: SocketAddr, changes: &[&Value]) -> (Signed, Response) {
@@ -223,9 +225,7 @@ impl World {
 }
 
 fn resend(request: &Signed, front: SocketAddr) -> Response {
-    until("a decision", || {
-        Some(request.send(front)).filter(|response| response.status != 503)
-    })
+    when_available("a decision", || request.send(front))
 }
 
 #[track_caller]
@@ -296,9 +296,9 @@ fn the_proxy() {
     );
 
     let beside = |world: &mut World, other: &Value| {
-        until("a decision", || {
+        when_available("a decision", || {
             let first = json!({"label": "second", "headers": world.sign(&[other]).headers});
-            Some(world.sign(&[&first]).send(front)).filter(|response| response.status != 503)
+            world.sign(&[&first]).send(front)
         })
     };
     is_served(&beside(&mut world, &json!({"key_id": "a-cdn"})), "acme");
@@ -389,19 +389,15 @@ fn the_http_api(world: &mut World) {
         let (_, answer) = post(&api, &format!("/v1/{endpoint}"), &body.to_string()).unwrap();
         serde_json::from_str::<Value>(&answer).unwrap()
     };
-    let decided = |endpoint: &str, body: &Value| {
-        until("a decision", || {
-            Some(ask(endpoint, body)).filter(|answer| answer["reason"] != "unavailable")
-        })
-    };
+    let decided = |endpoint: &str, body: &Value| when_available(endpoint, || ask(endpoint, body));
     for endpoint in ["check", "reserve"] {
-        let (check, answer) = until("a decision", || {
-            let check = world.sign(&[]).as_check();
+        let mut check = Value::Null;
+        let answer = when_available(endpoint, || {
+            check = world.sign(&[]).as_check();
             let mut peek = check.clone();
             peek["peek"] = true.into();
             assert_eq!(decided("check", &peek)["reason"], "ok");
-            let answer = ask(endpoint, &check);
-            (answer["reason"] != "unavailable").then_some((check, answer))
+            ask(endpoint, &check)
         });
         assert_eq!([&answer["reason"], &answer["customer"]], ["ok", "acme"]);
         assert_eq!(decided(endpoint, &check)["reason"], "credential_invalid");

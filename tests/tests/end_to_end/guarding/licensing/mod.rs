@@ -21,6 +21,7 @@ use super::client::{Connection, Response, bearer, request};
 use super::setup::Setup;
 use super::upstream;
 use crate::process::{post, until};
+use crate::repeats::when_available;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -141,10 +142,8 @@ fn send_once(edge: SocketAddr, endpoint: &str, key: &str, body: &Value) -> (u16,
 }
 
 /// Repeats a call as a client does, while a busy machine makes the edge answer that it cannot tell.
-fn answered(mut call: impl FnMut() -> (u16, Value)) -> (u16, Value) {
-    let is_final =
-        |(status, body): &(u16, Value)| *status != 503 && body["reason"] != "unavailable";
-    until("an answer", || Some(call()).filter(is_final))
+fn answered(call: impl FnMut() -> (u16, Value)) -> (u16, Value) {
+    when_available("an answer", call)
 }
 
 /// Like [`send`], for a request that must be answered with 200.

@@ -62,7 +62,7 @@ fn skipped_prefix(comment: &str) -> Option<&str> {
 fn script(block: &[&str]) -> Vec<Step> {
     let mut steps = Vec::new();
     for line in block.join("\n").replace("\\\n", "").lines() {
-        let starts = ["tollgate dev", "cargo run --release -- dev"];
+        let starts = ["tollgate dev", "cargo xtask dev"];
         let dev = starts.iter().find_map(|start| line.strip_prefix(start));
         match (dev, steps.last_mut()) {
             (Some(rest), _) => steps.push(Step::Dev(rest.to_owned())),

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::guarding::recipes::{Gateway, program};
 use crate::process::{Exit, post, run, until};
+use crate::repeats::when_available;
 use crate::tools;
 use serde_json::{Value, json};
 use std::fs;
@@ -60,10 +61,8 @@ fn a_token_is_verified_once_and_works_in_every_adapter() {
 
     let explain = |token: &str| {
         fs::write(setup.dir().join("token"), token).unwrap();
-        until("an explanation", || {
-            let answer = setup.admin(&["explain", "--credential-file", "token"]);
-            (answer["reason"] != "unavailable").then(|| answer.to_string())
-        })
+        let words = ["explain", "--credential-file", "token"];
+        when_available("an explanation", || setup.admin(&words)).to_string()
     };
     assert!(explain(&token).contains("the license acme-shop"));
     let expired = sign(&provider, &json!({"alg": "RS256"}), &json!({"exp": 1}));

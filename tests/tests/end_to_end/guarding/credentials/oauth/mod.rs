@@ -9,6 +9,7 @@ mod vendors;
 use crate::guarding::client::{Response, bearer, request};
 use crate::guarding::setup::Setup;
 use crate::process::{get, until};
+use crate::repeats::when_available;
 use provider::{AUDIENCE, Provider};
 use serde_json::Value;
 use std::fs;
@@ -98,9 +99,7 @@ fn try_once(front: SocketAddr, token: &str) -> Response {
 
 /// Makes a request, and repeats it while a busy machine makes the answer `unavailable`.
 fn call(front: SocketAddr, start: &str, token: &str) -> Response {
-    until("an answer other than 503", || {
-        Some(request(front, start, &[&bearer(token)])).filter(|response| response.status != 503)
-    })
+    when_available(start, || request(front, start, &[&bearer(token)]))
 }
 
 /// Asserts that a token is accepted, and returns the headers that the upstream got.
