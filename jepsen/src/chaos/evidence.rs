@@ -213,7 +213,7 @@ pub enum Requirement {
     CutsGoUnnoticed,
     /// There is no election.
     LeaderStays,
-    /// Every request gets a decision.
+    /// Every request gets a decision, from the first fault on if there is one.
     NothingFails,
     /// A rate for each user admits every new user.
     NewUsersPass,

@@ -87,7 +87,11 @@ fn held(customer: &str) -> Requirement {
 pub fn healthy(duration: Duration) -> Schedule {
     Schedule {
         duration,
-        ..Schedule::scenario(&[Requirement::QuotasAreUsable, held(HOT)])
+        ..Schedule::scenario(&[
+            Requirement::NothingFails,
+            Requirement::QuotasAreUsable,
+            held(HOT),
+        ])
     }
 }
 

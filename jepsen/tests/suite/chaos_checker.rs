@@ -486,6 +486,15 @@ fn each_time_has_its_bound() {
 }
 
 #[test]
+fn without_faults_no_request_may_fail_from_the_start() {
+    let mut run = Run::new(Catalog::of_scenario(1, false), &[Needs::NothingFails]);
+    run.request(HOT, 1, Outcome::Ok);
+    assert_eq!(run.status("No request"), Status::Held);
+    run.request(HOT, 0, Outcome::refused("unavailable"));
+    assert_eq!(run.status("No request"), Status::Violated);
+}
+
+#[test]
 fn each_requirement_on_outcomes_needs_requests_and_finds_a_wrong_one() {
     let held = || Needs::HeldUnitsServe(HOT.to_owned());
     let (limited, unavailable) = (

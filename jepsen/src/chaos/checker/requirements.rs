@@ -72,16 +72,17 @@ pub(super) fn judge(run: &Run<'_>, requirement: &Requirement) -> Vec<Property> {
             is_admitted,
         ),
         Requirement::NothingFails => {
-            let requests = run.requests.iter().filter(since_faults);
-            all_get(
-                run,
-                "No request fails during the procedure or after it",
-                requests,
-                |outcome| match outcome {
-                    Outcome::Refused(reason) => reason != "unavailable" && reason != OTHER,
-                    other => other == Outcome::Ok,
-                },
-            )
+            let (requests, words) = match run.evidence.faults.is_empty() {
+                true => (run.requests.iter().collect(), "No request fails"),
+                false => (
+                    Vec::from_iter(run.requests.iter().filter(since_faults)),
+                    "No request fails during the procedure or after it",
+                ),
+            };
+            all_get(run, words, requests.into_iter(), |outcome| match outcome {
+                Outcome::Refused(reason) => reason != "unavailable" && reason != OTHER,
+                other => other == Outcome::Ok,
+            })
         }
         Requirement::NewUsersPass => all_get(
             run,
