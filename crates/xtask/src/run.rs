@@ -2,6 +2,7 @@
 //!
 //! It never retries and has no timeout. `.ci/run` bounds the whole run.
 
+use std::fmt;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -30,19 +31,27 @@ pub(crate) enum Tools {
 pub(crate) struct Tests {
     pub(crate) passed: u64,
     pub(crate) failed: u64,
-    pub(crate) ignored: u64,
+    /// Tests that lack a tool, belong to another step, or do not match a filter.
+    pub(crate) skipped: u64,
+}
+
+impl fmt::Display for Tests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            passed,
+            failed,
+            skipped,
+        } = self;
+        write!(f, "{passed} passed, {failed} failed, {skipped} skipped")
+    }
 }
 
 impl Outcome {
     /// The verdict on a step that was run alone.
     pub(crate) fn line(&self, step: &Step) -> String {
-        let tests = match step.success {
-            Success::RanTests => format!(", {} tests passed", self.tests.passed),
-            Success::ExitCode => String::new(),
-        };
         let took = self.took.as_secs_f64();
         match &self.failure {
-            None => format!("{}: passed in {took:.1} s{tests}", step.name),
+            None => format!("{}: passed in {took:.1} s", step.name),
             Some(why) => format!("{}: FAILED after {took:.1} s: {why}", step.name),
         }
     }
@@ -118,7 +127,7 @@ fn arguments(step: &Step, extra: &[String]) -> io::Result<Vec<String>> {
 }
 
 /// An argument or the value of a variable, as the command gets it.
-fn filled_in(word: &str) -> io::Result<String> {
+pub(crate) fn filled_in(word: &str) -> io::Result<String> {
     if let Some(name) = word.strip_prefix(DEBUG) {
         // xtask is a debug build itself.
         let path = std::env::current_exe()?.with_file_name(name);
@@ -146,7 +155,7 @@ fn content() -> io::Result<u64> {
     })
 }
 
-fn command(program: &str, env: &[(&str, &str)]) -> io::Result<Command> {
+pub(crate) fn command(program: &str, env: &[(&str, &str)]) -> io::Result<Command> {
     let program = match program {
         "cargo" => std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()),
         path if path.contains('/') => root().join(filled_in(path)?).into(),
@@ -200,8 +209,15 @@ fn watch(
 impl Tests {
     /// Counts a summary line of `cargo test` or of nextest, and ignores all other lines. They look like
     /// `test result: ok. 3 passed; 0 failed; 1 ignored` and `Summary [ 9.1s] 3 tests run: 3 passed (1 slow), 1 skipped`.
+    ///
+    /// A test that lacks its tool returns early, which both count as passing. `.ci/test` ends with their number.
     fn add(&mut self, line: &str) {
         let line = line.trim();
+        let without_tools = line.strip_prefix("tests without their tools: ");
+        if let Some(count) = without_tools.and_then(|count| count.parse::<u64>().ok()) {
+            self.passed = self.passed.saturating_sub(count);
+            self.skipped += count;
+        }
         let of_nextest = || Some(line.strip_prefix("Summary [")?.split_once(" run: ")?.1);
         let Some(result) = line.strip_prefix("test result: ").or_else(of_nextest) else {
             return;
@@ -216,7 +232,7 @@ impl Tests {
             match what {
                 "passed" => self.passed += count,
                 "failed" => self.failed += count,
-                "ignored" | "skipped" => self.ignored += count,
+                "ignored" | "skipped" => self.skipped += count,
                 _ => {}
             }
         }
@@ -259,7 +275,7 @@ mod tests {
             Tests {
                 passed: 4,
                 failed: 0,
-                ignored: 10
+                skipped: 10
             }
         );
     }
@@ -269,7 +285,13 @@ mod tests {
         let mut tests = Tests::default();
         tests
             .add("  Summary [ 61.2s] 9 tests run: 7 passed (2 slow, 1 leaky), 2 failed, 5 skipped");
-        assert_eq!((tests.passed, tests.failed, tests.ignored), (7, 2, 5));
+        assert_eq!((tests.passed, tests.failed, tests.skipped), (7, 2, 5));
+    }
+
+    #[test]
+    fn tests_without_their_tools_count_as_skipped_and_not_as_passed() {
+        let outcome = shell("echo \"$GREETING\"; echo 'tests without their tools: 1'");
+        assert_eq!(outcome.tests.to_string(), "1 passed, 0 failed, 6 skipped");
     }
 
     #[test]

@@ -111,6 +111,13 @@ pub(crate) const CI: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "workflows",
+        shows: "the workflows for CI and for a release pass actionlint",
+        program: "target/tools/linters/bin/actionlint",
+        args: &[".github/workflows/ci.yml", ".github/workflows/release.yml"],
+        ..CARGO
+    },
+    Step {
         name: "eslint",
         shows: "the JavaScript of the tests passes eslint",
         program: "target/tools/oauth/node_modules/.bin/eslint",
@@ -119,6 +126,7 @@ pub(crate) const CI: &[Step] = &[
             "tests/tools/oauth/eslint.config.cjs",
             "tests/tools/oauth",
             "tests/tools/express",
+            "tests/tools/dist",
         ],
         env: &[("NODE_PATH", "target/tools/oauth/node_modules")],
         ..CARGO
@@ -135,7 +143,7 @@ pub(crate) const CI: &[Step] = &[
         program: "sh",
         args: &[
             "-c",
-            "target/tools/signer/python/bin/ruff check --no-cache --line-length 120 benches/llm tests/tools tests/deploy clients/python",
+            "target/tools/signer/python/bin/ruff check --no-cache --line-length 120 benches/llm benches/visitors tests/tools tests/deploy clients/python",
         ],
         ..CARGO
     },
@@ -146,7 +154,7 @@ pub(crate) const CI: &[Step] = &[
         args: &[
             "-c",
             "python3 -m mypy --strict --cache-dir target/mypy \
-             clients/python/tollgate_client tests/tools/signatures tests/deploy benches/llm",
+             clients/python/tollgate_client tests/tools/signatures tests/tools/dist tests/deploy benches/llm benches/visitors",
         ],
         env: &[(
             "PYTHONPATH",
@@ -229,6 +237,14 @@ pub(crate) const CI: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "debug-dist",
+        shows: "the files of a release can be built from the debug binary, and guard requests outside the checkout",
+        before: TEST_BUILD,
+        program: ".ci/check-dist",
+        args: &["--binary", TESTED_BINARY],
+        ..CARGO
+    },
+    Step {
         name: "loom",
         shows: "the atomics are right in every interleaving, and loom catches each broken variant",
         args: &[
@@ -275,6 +291,29 @@ pub(crate) const CI: &[Step] = &[
 
 /// `cargo xtask full`: the long campaigns, to run after `ci` before a release or a change of the engine.
 pub(crate) const FULL: &[Step] = &[
+    Step {
+        name: "deny",
+        shows: "licenses, banned crates and sources are as deny.toml allows (needs `cargo xtask setup deny`)",
+        before: &["fetch", "--locked"],
+        program: "target/tools/deny/bin/cargo-deny",
+        // The advisories are left out, because their database has to be downloaded.
+        args: &[
+            "--offline",
+            "check",
+            "--hide-inclusion-graph",
+            "bans",
+            "licenses",
+            "sources",
+        ],
+        ..CARGO
+    },
+    Step {
+        name: "oldest-rust",
+        shows: "the product and its tests build with the oldest supported Rust (needs `cargo xtask setup oldest-rust`)",
+        program: ".ci/with-oldest-rust",
+        args: &["cargo", "build", "--locked", "--workspace", "--all-targets"],
+        ..CARGO
+    },
     Step {
         name: "crash",
         shows: "nothing that was acknowledged is lost at 200 crash points",
@@ -379,6 +418,24 @@ pub(crate) const FULL: &[Step] = &[
         ..TESTS
     },
     Step {
+        name: "fair-shares",
+        shows: "in 600 seeds, an edge has most of a new fair share after a second in the median",
+        args: simulator![
+            "test",
+            "--test",
+            "suite",
+            "rates::figures::shares_follow_demand"
+        ],
+        env: &[("SHARE_SEED_COUNT", "600")],
+        ..TESTS
+    },
+    Step {
+        name: "large-quota",
+        shows: "a quota of a million is nearly used up by 50 busy edges before the first refusal",
+        args: simulator!["run", "--bin", "sim", "--", "figures", "large-quota"],
+        ..CARGO
+    },
+    Step {
         name: "fresh-rates",
         shows: "1,000 new orders of moves, stalls and limits bring no second burst",
         args: simulator!["test", "--test", "suite", "no_order_of_moves"],
@@ -449,6 +506,18 @@ pub(crate) const FULL: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "dist",
+        shows: "builds the archive, the Debian package, both clients, the chart and their checksums in target/dist",
+        program: ".ci/dist",
+        ..CARGO
+    },
+    Step {
+        name: "check-dist",
+        shows: "the archive and both clients in target/dist install outside the checkout, and guard requests",
+        program: ".ci/check-dist",
+        ..CARGO
+    },
+    Step {
         name: "release-demo",
         shows: "the demo of the release binary holds with another seed, and a change reaches the edges within a second",
         args: &["run", "--release", "--", "demo", "--seed", "2"],
@@ -480,7 +549,7 @@ pub(crate) const FULL: &[Step] = &[
     },
     Step {
         name: "healthy",
-        shows: "without faults, quotas can be used to their end and are metered exactly",
+        shows: "without faults, no request fails, and quotas can be used to their end and are metered exactly",
         args: chaos!["healthy"],
         ..CARGO
     },
@@ -497,8 +566,20 @@ pub(crate) const FULL: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "campaign-0.3",
+        shows: "nor does a campaign that begins with an upgrade from release 0.3.0",
+        program: ".ci/with-released-binary",
+        args: &[
+            "sh",
+            "-c",
+            "cargo run --release -p tollgate-jepsen --bin chaos -- campaign --duration 5m --from \"$TOLLGATE_BINARY_0_3\" \"$@\"",
+            "campaign",
+        ],
+        ..CARGO
+    },
+    Step {
         name: "cost",
-        shows: "a check stays within its budget of instructions (needs valgrind)",
+        shows: "a check, also one with a route, stays within its budget of instructions (needs valgrind)",
         args: &[
             "bench",
             "-p",
@@ -512,7 +593,7 @@ pub(crate) const FULL: &[Step] = &[
     },
     Step {
         name: "old-edge",
-        shows: "the edge of 0.1.0 works with nodes of this build, and 0.2.0 upgrades under traffic with the right bills",
+        shows: "the edge of 0.1.0 works with nodes of this build, and 0.2.0 and 0.3.0 upgrade under traffic with the right bills",
         program: ".ci/with-released-binary",
         args: &[
             "cargo",
@@ -639,6 +720,14 @@ const BY_HAND: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "visitors",
+        shows: "checks from ever new addresses, beside nginx with Lua and Redis (needs the packages that it names)",
+        before: &["build", "--release"],
+        program: "python3",
+        args: &["-B", "benches/visitors/compare.py", "target/release/tollgate"],
+        ..CARGO
+    },
+    Step {
         name: "llm",
         shows: "what the proxy adds to a streamed answer, and its overshoot, beside LiteLLM (needs `cargo xtask setup litellm`)",
         before: &["build", "--release"],
@@ -705,12 +794,6 @@ const BY_HAND: &[Step] = &[
         ],
         ..CARGO
     },
-    Step {
-        name: "deny",
-        shows: "licenses, banned and duplicate crates, and sources are as deny.toml allows (needs cargo-deny)",
-        args: &["deny", "check", "bans", "licenses", "sources"],
-        ..CARGO
-    },
 ];
 
 /// Every step there is.
@@ -734,8 +817,10 @@ mod tests {
         assert!(names.windows(2).all(|pair| pair[0] != pair[1]), "{names:?}");
         assert!(all().all(|step| !step.name.is_empty() && !step.shows.is_empty()));
         assert!(
-            named("ci").or(named("full")).is_none(),
-            "these name lists of steps"
+            ["ci", "full", "dev"]
+                .into_iter()
+                .all(|name| named(name).is_none()),
+            "these are commands of their own"
         );
     }
 }
