@@ -48,6 +48,9 @@ impl Provider {
 
     /// Calls one of the script's controls.
     pub(super) fn control(&self, name: &str, body: &Value) -> Value {
+        if name == "down" {
+            crate::repeats::note_fault();
+        }
         let (_, answer) = post(&self.control, &format!("/test/{name}"), &body.to_string()).unwrap();
         serde_json::from_str(&answer).unwrap()
     }
