@@ -88,6 +88,11 @@ impl GuardedClock {
     pub fn follow(&mut self, now: Mono, own_wall: LedgerTime, time: LedgerTime) {
         // An entry tells the time once. While there is no other, time goes on.
         if time != self.anchor.0 {
+            // A leader may learn the time and be deposed before it stamps an entry. The ledger is
+            // then still far behind, and catching up must not look like a jump of the clocks.
+            if time.plus_ms(LEAP_MAX_MS) < self.anchor.0 {
+                self.was_right = false;
+            }
             self.anchor = (time, now);
             self.was_right |= time.0.abs_diff(own_wall.0) <= LEAP_MAX_MS;
         }
@@ -188,6 +193,16 @@ mod tests {
 
     fn hear(clock: &mut GuardedClock, at: u64, node: u64, theirs: u64) {
         clock.handle_wall(Mono(at), NodeId(node), LedgerTime(theirs));
+    }
+
+    #[test]
+    fn a_leader_that_is_deposed_before_its_first_entry_accepts_the_majority_again() {
+        let mut clock = GuardedClock::new(NodeId(1), LedgerTime(0), Mono(0));
+        hear(&mut clock, 0, 2, NOW);
+        assert!(clock.read(Mono(0), LedgerTime(NOW), &voters()).agreed);
+        clock.follow(Mono(10), LedgerTime(NOW + 10), LedgerTime(0));
+        let reading = clock.read(Mono(20), LedgerTime(NOW + 20), &voters());
+        assert_eq!((reading.time, reading.leap_ms), (LedgerTime(NOW + 20), 0));
     }
 
     #[test]
