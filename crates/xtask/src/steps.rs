@@ -724,7 +724,11 @@ const BY_HAND: &[Step] = &[
         shows: "checks from ever new addresses, beside nginx with Lua and Redis (needs the packages that it names)",
         before: &["build", "--release"],
         program: "python3",
-        args: &["-B", "benches/visitors/compare.py", "target/release/tollgate"],
+        args: &[
+            "-B",
+            "benches/visitors/compare.py",
+            "target/release/tollgate",
+        ],
         ..CARGO
     },
     Step {

@@ -37,7 +37,7 @@ async fn a_hello_that_does_not_fit_names_both_sides() {
     for (message, words) in [
         (hello("other", 1, (1, 1)), ["`other`", "`loop`"]),
         (hello("loop", 9, (1, 1)), ["incarnation 9", "incarnation 1"]),
-        (hello("loop", 1, (7, 8)), ["versions 7 to 8", "1 to 4"]),
+        (hello("loop", 1, (7, 8)), ["versions 7 to 8", "1 to 5"]),
         (
             EdgeMessage::CloseSession { last_seq: Seq(0) },
             ["CloseSession", "expected Hello"],
