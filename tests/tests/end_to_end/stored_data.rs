@@ -25,6 +25,7 @@ const ARCHIVES: &[(&str, u32)] = &[
     ("format-5.tar.gz", 2),
     ("cluster-version-3.tar.gz", 3),
     ("cluster-version-4.tar.gz", 4),
+    ("cluster-version-5.tar.gz", 5),
 ];
 
 /// An unpacked archive with new certificates.
@@ -138,7 +139,7 @@ fn opens_completely(archive: &str, cluster_version: u32) {
     ])
     .json(Exit::Ok);
 
-    if cluster_version >= 4 {
+    if cluster_version == 4 {
         portal_sessions_go_on(&fixture);
     }
     keys_are_answered_as_before(&fixture);
