@@ -726,7 +726,7 @@ const BY_HAND: &[Step] = &[
         program: "python3",
         args: &[
             "-B",
-            "benches/visitors/compare.py",
+            "benches/visitors/measure.py",
             "target/release/tollgate",
         ],
         ..CARGO

@@ -203,7 +203,7 @@ impl Driver {
             } => {
                 self.catalog.tell_ledger_time(now);
                 self.with_callers(now, |callers, cx| {
-                    callers.visit(cx, hash, within, &slot, wake)
+                    callers.visit(cx, hash, within, &slot, wake);
                 });
             }
             DriverRequest::Window { hash, wake } => {

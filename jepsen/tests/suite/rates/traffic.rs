@@ -94,6 +94,17 @@ impl Traffic {
         self
     }
 
+    /// The users stand for customers, so they need shares however rarely they call. A check that
+    /// cannot wait has that effect.
+    fn make_busy(&self, cluster: &mut Cluster, user: u32) {
+        let call = Call {
+            patience: Patience::Hurried,
+            user: Some(user),
+            ..self.call
+        };
+        (0..self.loads.len()).for_each(|edge| cluster.call(edge, 1, call));
+    }
+
     /// Returns what passed in percent of what one bucket admits, and the tally of each edge.
     fn run(&self) -> (f64, Vec<Tally>) {
         let (per_hour, burst) = (self.per_minute * 60, self.burst);
@@ -106,12 +117,17 @@ impl Traffic {
         let mut full = Bucket::empty(Mono(0), Rate::per_hour(per_hour).unwrap(), burst);
         full.put(Mono(0), burst);
         let (mut buckets, mut ideal) = (vec![full; self.accounts as usize], 0);
+        let mut busy = 0;
         for ms in (0..(COUNTED_FROM_MS + self.seconds * 1000) / STEP_MS).map(|it| it * STEP_MS) {
             if ms == COUNTED_FROM_MS {
                 ideal = 0;
                 cluster.take_tallies();
             }
             let begun = usize::try_from(1 + u64::from(self.accounts) * ms / BEGIN_MS).unwrap();
+            while self.accounts > 1 && busy < self.accounts && (busy as usize) < begun {
+                self.make_busy(&mut cluster, busy);
+                busy += 1;
+            }
             for (edge, load) in self.loads.iter().enumerate() {
                 for (user, bucket) in (0..).zip(&mut buckets).take(begun) {
                     let checks = load.checks(&mut cluster, edge, ms);

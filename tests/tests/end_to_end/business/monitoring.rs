@@ -3,7 +3,7 @@
 use super::receiver::{Receiver, Reply};
 use crate::ask;
 use crate::cluster::Cluster;
-use crate::process::{DEADLINE, Exit, Process, Said, get, until};
+use crate::process::{DEADLINE, Process, get, until};
 use crate::tools::{self, must_succeed, root};
 use serde_json::{Value, json};
 use std::fs;
