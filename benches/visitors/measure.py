@@ -95,7 +95,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--nodes", type=int, choices=[1, 3, 5], default=1, help="1 runs `tollgate standalone`")
     parser.add_argument("--visitors", type=int, default=1_000_000, help="go on until Tollgate has seen so many")
     parser.add_argument("--per-hour", type=int, default=6000, help=f"the rate of an address, with a burst of {BURST}")
-    parser.add_argument("--quota", action="store_true", help=f"give an address {BURST} checks a month, and skip the peer")
+    parser.add_argument("--quota", action="store_true", help=f"give an address {BURST} checks a month; implies --alone")
+    parser.add_argument("--alone", action="store_true", help="leave out nginx and Redis")
     return parser.parse_args()
 
 
@@ -104,7 +105,9 @@ def main(stack: ExitStack, options: argparse.Namespace) -> None:
     per_second = 0 if options.quota else options.per_hour / 3600
     limit = f'quota = {BURST}, window = "month"' if options.quota else f'rate = "{options.per_hour}/h", burst = {BURST}'
     ours = Trial(start_tollgate(stack, directory, options.binary.resolve(), options.nodes, limit))
-    trials = [ours] if options.quota else [ours, Trial(start_nginx_with_redis(stack, directory, per_second, BURST))]
+    trials = [ours]
+    if not options.quota and not options.alone:
+        trials.append(Trial(start_nginx_with_redis(stack, directory, per_second, BURST)))
     # An edge that has just started needs a moment to hear of the catalog.
     time.sleep(2)
     for trial in trials:

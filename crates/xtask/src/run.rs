@@ -212,6 +212,8 @@ impl Tests {
     ///
     /// A test that lacks its tool returns early, which both count as passing. `.ci/test` ends with their number.
     fn add(&mut self, line: &str) {
+        // Nextest repeats the output of a failed test with an indent.
+        let of_cargo = line.strip_prefix("test result: ");
         let line = line.trim();
         let without_tools = line.strip_prefix("tests without their tools: ");
         if let Some(count) = without_tools.and_then(|count| count.parse::<u64>().ok()) {
@@ -219,7 +221,7 @@ impl Tests {
             self.skipped += count;
         }
         let of_nextest = || Some(line.strip_prefix("Summary [")?.split_once(" run: ")?.1);
-        let Some(result) = line.strip_prefix("test result: ").or_else(of_nextest) else {
+        let Some(result) = of_cargo.or_else(of_nextest) else {
             return;
         };
         for part in result.split([';', '.', ',', '(']) {
@@ -231,7 +233,7 @@ impl Tests {
             };
             match what {
                 "passed" => self.passed += count,
-                "failed" => self.failed += count,
+                "failed" | "timed out" => self.failed += count,
                 "ignored" | "skipped" => self.skipped += count,
                 _ => {}
             }
@@ -286,6 +288,9 @@ mod tests {
         tests
             .add("  Summary [ 61.2s] 9 tests run: 7 passed (2 slow, 1 leaky), 2 failed, 5 skipped");
         assert_eq!((tests.passed, tests.failed, tests.skipped), (7, 2, 5));
+        tests.add("    test result: FAILED. 0 passed; 1 failed; 0 ignored");
+        tests.add("  Summary [ 1.2s] 1 test run: 0 passed, 1 timed out, 0 skipped");
+        assert_eq!((tests.passed, tests.failed, tests.skipped), (7, 3, 5));
     }
 
     #[test]

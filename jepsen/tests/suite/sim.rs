@@ -14,7 +14,7 @@ fn the_same_seed_gives_the_same_trace() {
 
 /// Seeds that once found a fault in the real edge. What earlier models found is in the core's
 /// `found_by_simulation`.
-const FOUND: [u64; 11] = [
+const FOUND: [u64; 13] = [
     // A check that was short of two quotas tried again without end if only the later one was refused.
     3, 8, 19, 31,
     // A check tried again past its deadline while the published status said that the edge was ready.
@@ -23,6 +23,8 @@ const FOUND: [u64; 11] = [
     172, 180, 321, 1178,
     // An edge took the repeated answer to a closed lease for a new grant.
     1928,
+    // A user whose checks were refused from memory stayed quiet, and another edge got all of its rate.
+    1023, 1083,
 ];
 
 #[test]

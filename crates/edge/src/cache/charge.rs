@@ -186,7 +186,14 @@ impl PrincipalCache {
         let (Shortfall::Quota(limit) | Shortfall::Share(limit, _)) = shortfall;
         if principal.limits.lacks_room(limit, now) {
             let retry = Some(UNAVAILABLE_RETRY_MS);
-            return match principal.limits.plan().waived_offline.has(limit) {
+            let plan = principal.limits.plan();
+            // As in an outage, usage that has happened always counts, and a reservation never fails open.
+            let is_waived = match attempt.operation {
+                Operation::Record => true,
+                Operation::Reserve(_) => plan.shadow.has(limit),
+                _ => plan.waived_offline.has(limit),
+            };
+            return match is_waived {
                 true => Ok(limit),
                 false => Err(self.final_answer(stale_ms, Reason::Unavailable, retry)),
             };

@@ -7,7 +7,7 @@
 use crate::cells::share::ShareCell;
 use crate::driver::{DriverReply, DriverRequest};
 use crate::principal::LimitMask;
-use crate::shell::Mailbox;
+use crate::shell::{Mailbox, time};
 use futures_channel::oneshot;
 use tollgate_core::base::ids::{AskNo, Units};
 use tollgate_core::base::time::Mono;
@@ -27,6 +27,8 @@ pub(crate) struct RemoteGrant {
 
 /// An ask for a rate that no attempt has come to yet. Its reply may be a grant.
 pub(crate) struct EarlyAsk {
+    /// The index of the rate in its plan.
+    pub(crate) limit: usize,
     pub(crate) account: AccountId,
     pub(crate) cell: ShareCell,
     pub(crate) cost: Units,
@@ -61,10 +63,24 @@ impl<'a> RemoteGrants<'a> {
         self.early.push(ask);
     }
 
-    /// Takes out the ask that was sent ahead for an account, if there is one.
-    pub(crate) fn take_early(&mut self, account: &AccountId) -> Option<EarlyAsk> {
-        let at = self.early.iter().position(|ask| ask.account == *account)?;
-        Some(self.early.swap_remove(at))
+    /// Waits for the replies to the early asks, and keeps their grants. An attempt that came before a
+    /// reply could pay a second time, from a share that has just arrived.
+    pub(crate) async fn collect_early(&mut self, deadline: time::Instant) {
+        while let Some(early) = self.early.last_mut() {
+            let Some(reply) = time::timeout_at(deadline, &mut early.reply).await else {
+                return;
+            };
+            if let (Some(early), Ok(DriverReply::Granted(ask))) = (self.early.pop(), reply) {
+                self.held.push(RemoteGrant {
+                    limit: early.limit,
+                    account: early.account,
+                    cell: early.cell,
+                    cost: early.cost,
+                    ask,
+                    asked_at: early.asked_at,
+                });
+            }
+        }
     }
 
     pub(crate) fn add(&mut self, grant: RemoteGrant) {

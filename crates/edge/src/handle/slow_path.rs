@@ -193,6 +193,9 @@ impl Edge {
                     reply => reply.is_some(),
                 }
             };
+            if may_continue && too_fast.is_none() {
+                grants.collect_early(deadline).await;
+            }
             if operation == Operation::Peek && may_continue {
                 self.refresh_estimates(request, visitor.as_ref()).await;
             }

@@ -2,7 +2,7 @@
 //!
 //! An attempt names only the first limit that has too little. A quiet subject has no shares, so each of its
 //! rates would otherwise cost another round trip. The further asks are sent with the first one, and
-//! `slow_path.rs` takes each reply when an attempt comes to that rate.
+//! `slow_path.rs` collects their replies before its next attempt.
 
 use super::miss::Miss;
 use super::remote_grants::{EarlyAsk, RemoteGrants};
@@ -17,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 use tollgate_core::base::time::Mono;
 
 impl Edge {
-    /// Asks the driver for what is missing, unless that has been done. Returns the outcome as
+    /// Asks the driver for what is missing. Returns the outcome as
     /// [`Edge::ask`] does, when the driver was asked, and the channel of its reply.
     pub(super) async fn ask_together(
         &self,
@@ -27,9 +27,6 @@ impl Edge {
         grants: &mut RemoteGrants<'_>,
     ) -> (Outcome, Mono, oneshot::Receiver<DriverReply>) {
         let first = miss.share();
-        if let Some(early) = (first.as_ref()).and_then(|(_, account)| grants.take_early(account)) {
-            return (decision.outcome, early.asked_at, early.reply);
-        }
         let lacks_units = matches!(miss, Miss::Share { .. } | Miss::Quota { .. });
         let (asked_at, (wake, woken)) = (self.clock.now(), oneshot::channel());
         let outcome = self.ask(request, miss, decision.outcome, Some(wake));
@@ -61,7 +58,7 @@ impl Edge {
         {
             return;
         }
-        let rates = limits.rates_among(charge.limits);
+        let rates = limits.rates_among(charge.limits.without(limits.plan().shadow));
         let costs = rates.map(|(at, pace, cell)| (at, pace, cell, limits.cost_on(at, charge)));
         let short: Vec<_> = costs
             .filter(|(.., cell, cost)| cell.level() < *cost)
@@ -85,6 +82,7 @@ impl Edge {
             };
             if self.driver.try_send(ask).is_ok() {
                 grants.add_early(EarlyAsk {
+                    limit: at,
                     account: account.clone(),
                     cell: cell.clone(),
                     cost,

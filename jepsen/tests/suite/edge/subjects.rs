@@ -159,9 +159,24 @@ fn a_full_table_serves_known_addresses_and_tells_new_ones_the_truth() {
         assert_eq!(admitted + turned_away, 300);
         assert_eq!(acme.exhaust(&[0], address(key, 0)).0, 2);
 
+        assert!(acme.record(0, address(key, 301)).decision.is_allowed());
+
         acme.set_limits(&[limit.with("on_unavailable", "allow")]);
         assert_eq!(acme.check(0, address(key, 300)).reason, Reason::Emergency);
-        assert_eq!(acme.bill(1), admitted as u64 + 3);
+        assert_eq!(acme.bill(1), admitted as u64 + 4);
         assert!(acme.settled().len() <= 201);
+    }
+}
+
+#[test]
+fn a_new_address_has_its_whole_burst_at_once_beside_a_quota() {
+    let limits = [quota("day", 100), rate("pace", "20/min", 20)].map(|it| it.with("per", "ip"));
+    let (mut acme, key) = Acme::start(1, &limits);
+    acme.allow(0, address(key, 0), 1);
+    for (number, at_once) in [(1, 20), (2, 10), (3, 5)] {
+        for _ in 0..20 / at_once {
+            let reasons = acme.check_all(vec![address(key, number); at_once]);
+            assert_eq!(count(&reasons, Reason::Ok), at_once, "{reasons:?}");
+        }
     }
 }

@@ -212,8 +212,11 @@ impl<C: SharerCell> SharedAccount<C> {
 
     /// Records a check that lacked units. Returns true if the issuer must be told at once.
     pub(super) fn note_lack(&mut self, now: Mono, cost: Units, waits: bool) -> bool {
-        if let Some(subject) = self.subject.as_mut().filter(|_| !waits) {
-            subject.note_hurried(now);
+        if let Some(subject) = &mut self.subject {
+            subject.note_cost(cost);
+            if !waits {
+                subject.note_hurried(now);
+            }
         }
         if self.is_quiet() {
             return false;
@@ -307,7 +310,7 @@ impl<C: SharerCell> SharedAccount<C> {
         }
         let follows_pause = (self.used_at.replace(now)).is_none_or(|at| now.since_ms(at) > BEAT_MS);
         if let Some(subject) = &mut self.subject {
-            subject.note_usage(now, follows_pause);
+            subject.note_usage(now, units, follows_pause);
         }
         let is_small = units <= self.cost.0.max(self.share.cap / REPORTED_PART);
         let is_served =
