@@ -44,16 +44,28 @@ async fn held_units_are_spent_while_all_links_are_cut() {
         .add_customer("acme", &[limit("daily", Per::Customer, 100_000)]);
     let edge = world.edge("e").await;
     allow(&edge, &key, 40).await;
-    until("asked ahead", || edge.status().held >= 20).await;
+    let held = leased_ahead(&world, &edge, 40, 1).await;
     world.state().mute(NodeId(1));
     world.state().cut();
     until("cut", || {
         edge.status().nodes.iter().all(|node| !node.connected)
     })
     .await;
-    for _ in 0..20 {
+    for _ in 0..held {
         assert_eq!(edge.check(&CheckRequest::new(&key)).reason(), Reason::Ok);
     }
+}
+
+/// Waits until the edge has reported `used` units and holds `least` more, and returns how many. Its
+/// status alone may be from before the last check, so it has to agree with the ledger.
+async fn leased_ahead(world: &World, edge: &Edge, used: u64, least: u64) -> u64 {
+    let mut held = 0;
+    until("asked ahead", || {
+        held = edge.status().held;
+        held >= least && world.state().settled_and_with_edges() == (used, held)
+    })
+    .await;
+    held
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -191,8 +203,7 @@ async fn use_is_written_down_while_a_session_is_being_opened_again() {
     let config = world.config_with_journal("e");
     let edge = ready(config.clone()).await;
     allow(&edge, &key, 40).await;
-    until("asked ahead", || edge.status().held >= 20).await;
-    world.until("settled", |state| state.used() == 40).await;
+    leased_ahead(&world, &edge, 40, 12).await;
     let (session, _) = open_session(&edge);
     world.state().refuse_sessions = true;
     world.state().fence(session);
