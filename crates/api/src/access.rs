@@ -50,6 +50,9 @@ pub struct Me {
     pub role: String,
     /// The name in the certificate that the caller uses, or that its token goes back to.
     pub person: String,
+    /// The person to whom the caller's token was handed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
     /// `certificate` or `token`.
     pub method: String,
     /// The name under which the audit log records the caller's changes.
@@ -72,6 +75,10 @@ pub struct CreateToken {
     /// expires with that one at the latest.
     #[schema(minimum = 1, maximum = 31_622_400_000_u64)]
     pub lifetime_ms: u64,
+    /// The person to whom you hand the token, by the name in their certificate if they have one. They
+    /// cannot approve what the token requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
     /// The reason for the audit log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -88,6 +95,9 @@ pub struct Token {
     pub role: String,
     /// The name in the certificate at the root of the chain of tokens that created this one.
     pub person: String,
+    /// The person to whom it was handed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
     /// The id of the token that created this one. It is null if a certificate did.
     pub parent: Option<String>,
     /// `active`, `expired` or `revoked`.
@@ -190,6 +200,9 @@ pub struct ChangeRequest {
     pub author: String,
     /// The person behind the author, who cannot approve the change.
     pub person: String,
+    /// The holder of the author's token, who cannot approve it either.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
     /// The author's reason.
     pub reason: String,
     /// The catalog's revision when the request was made.

@@ -279,3 +279,20 @@ pub struct PortalLink {
     /// When it stops working.
     pub expires_ms: u64,
 }
+
+/// A request to end a customer's portal sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RevokePortalSessions {
+    /// The customer.
+    pub customer: String,
+    /// The reason for the audit log, which is optional here.
+    pub reason: Option<String>,
+}
+
+/// The result of ending a customer's portal sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RevokedPortalSessions {
+    /// How many sessions and unused links have ended.
+    pub changed: u32,
+}

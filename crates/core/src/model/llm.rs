@@ -186,9 +186,12 @@ impl LlmTable {
     /// The model that prices requests with this name.
     #[must_use]
     pub fn model(&self, name: &str) -> Option<&Arc<Model>> {
-        self.models
-            .get(&fold(name))
-            .or_else(|| self.models.get(ANY_MODEL))
+        // Folding can triple the length, and shortens a character by no more than that.
+        let may_be_listed = name.trim().len() <= 3 * MODEL_NAME_BYTES_MAX;
+        (may_be_listed
+            .then(|| self.models.get(&fold(name)))
+            .flatten())
+        .or_else(|| self.models.get(ANY_MODEL))
     }
 
     /// How a route is metered by tokens, if it is.

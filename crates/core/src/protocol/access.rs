@@ -1,6 +1,6 @@
 //! The changes that decide who may administer the cluster: tokens and approvals. They need cluster
 //! version 3. Recording a backup, revoking a certificate, adopting edges, the role `support` and the
-//! portal need version 4.
+//! portal need version 4. A token's holder and ending a customer's portal sessions need version 5.
 
 use crate::base::ids::NodeId;
 use crate::base::tagged::{Tagged, is_default};
@@ -196,6 +196,8 @@ pub enum AccessChange {
     AdoptEdges,
     /// Changes the portal session with this id, or a key within it.
     Portal(Name, PortalChange),
+    /// Ends all portal sessions of this customer, and the links that it has not used yet.
+    EndPortalSessions(Name),
 }
 
 /// Whom a certificate was issued to, and until when.
@@ -234,6 +236,9 @@ pub struct NewToken {
     /// The serial number of the caller's certificate, from cluster version 4 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub certificate: Option<Name>,
+    /// The person to whom it is handed, from cluster version 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub holder: Option<Name>,
 }
 
 /// A reply that concerns tokens or approvals.

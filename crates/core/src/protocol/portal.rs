@@ -3,6 +3,7 @@
 //! Each of them can be applied twice without a second effect, so they need no idempotency keys. Remembering
 //! their replies would let customers push out those of the administrators.
 
+use crate::base::tagged::is_default;
 use crate::model::account::Name;
 use crate::model::catalog::SecretMac;
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,9 @@ pub enum PortalChange {
         link: PortalSecret,
         /// How long the link works.
         lifetime_ms: u64,
+        /// The serial number of the creator's certificate, from cluster version 5 on.
+        #[serde(default, skip_serializing_if = "is_default")]
+        certificate: Option<Name>,
     },
     /// Exchanges the link for the secret of one browser. Only the first browser succeeds.
     Open(PortalSecret),

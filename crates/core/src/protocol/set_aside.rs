@@ -84,3 +84,29 @@ pub fn units_by_meter<'a>(
     }
     sums
 }
+
+/// Sums the units of some entries by license, and within each by meter.
+pub(crate) fn units_by_license(lines: &[SetAsideLine]) -> BTreeMap<&Name, BTreeMap<&Name, Units>> {
+    let mut sums = BTreeMap::<_, BTreeMap<_, Units>>::new();
+    for line in lines.iter().filter_map(SetAsideLine::usage) {
+        let sum = sums
+            .entry(&line.license)
+            .or_default()
+            .entry(&line.meter)
+            .or_default();
+        *sum = sum.saturating_add(line.units);
+    }
+    sums
+}
+
+/// Sums the units that some entries add to each quota's account.
+pub(crate) fn units_by_account(lines: &[SetAsideLine]) -> BTreeMap<&str, Units> {
+    let mut sums = BTreeMap::<_, Units>::new();
+    for line in lines.iter().flat_map(SetAsideLine::spent) {
+        let sum = sums.entry(line.account.as_str()).or_default();
+        *sum = sum
+            .saturating_add(line.leased)
+            .saturating_add(line.unleased);
+    }
+    sums
+}

@@ -14,6 +14,7 @@ use tollgate_core::protocol::access::{
     AccessChange, AccessReply, AdminRole, NewToken, ResourceKind as Kind,
 };
 use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item, items_hash, parts};
+use tollgate_core::protocol::billing::BillingChange;
 use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::credentials::KeyChange;
 use tollgate_core::protocol::credit::NewCredit;
@@ -167,6 +168,7 @@ impl World {
         role: AdminRole,
     ) -> AdminReply {
         let new = NewToken {
+            holder: None,
             certificate: None,
             id: name(id),
             name: name("t"),
@@ -261,6 +263,64 @@ fn only_another_person_with_a_fitting_role_approves_and_only_once() {
 }
 
 #[test]
+fn the_holder_of_a_token_cannot_approve_what_it_or_its_children_request() {
+    let mut world = World::new(&[Kind::Licenses]);
+    let held_by = |id: &str, holder: &str| {
+        AccessChange::CreateToken(NewToken {
+            holder: Some(name(holder)),
+            certificate: None,
+            id: name(id),
+            name: name("t"),
+            role: AdminRole::Admin,
+            sha256: [7; 32],
+            lifetime_ms: DAY_MS,
+            caller_role: AdminRole::Admin,
+        })
+    };
+    world.send("ann", held_by("one", "bob"));
+    world.send("cy", held_by("other", "bob"));
+    assert_says(
+        &world.send("token:t:one", held_by("two", "cy")),
+        "only for bob",
+    );
+    world.token(("token:t:one", AdminRole::Admin), "two", AdminRole::Admin);
+    let id = pending(world.send(
+        "token:t:two",
+        apply(json!({ "license": [license_on("pro")] })),
+    ));
+    world.restart();
+    for same_person in ["bob", "token:t:other", "ann"] {
+        assert_says(&world.approve(same_person, id), "another person must");
+    }
+    assert_done(&world.approve("cy", id));
+}
+
+#[test]
+fn a_usage_import_names_its_licenses_and_counts_in_no_other_customers_quota() {
+    let mut world = World::new(&[]);
+    let mut import = |customer: &str| {
+        let item = json!({
+            "usage": { "environment": "live", "license": "acme-1", "key": "k", "meter": "requests", "units": 60 },
+            "spent": [{ "account": format!("live/{customer}/-/customer/calls/open"), "leased": 60, "unleased": 0 }],
+            "admitted": world.now, "revision": world.ledger.catalog().revision(),
+        });
+        let part = json!({ "id": "p", "edge": "e", "session": 1, "seq": 1, "newest": 1, "lines": [{ "item": item }] });
+        let import = json!({ "part": part, "unverified": true, "skip_unknown": false });
+        world.send(
+            "ann",
+            BillingChange::Import(serde_json::from_value(import).unwrap()),
+        )
+    };
+    assert_says(&import("globex"), "a quota of the license acme-1");
+    assert_done(&import("acme"));
+    let entry = format!("{:?}", world.ledger.take_audit().last());
+    assert!(
+        entry.contains("licenses") && entry.contains("acme-1"),
+        "{entry}"
+    );
+}
+
+#[test]
 fn an_approval_fails_if_the_diff_would_differ_but_not_after_unrelated_changes() {
     let mut world = World::new(&[Kind::Plans, Kind::Licenses]);
     let [first, second] = [20, 30]
@@ -324,6 +384,7 @@ fn revoking_a_token_voids_the_requests_of_its_expired_children() {
     let mut world = World::new(&[Kind::Keys]);
     world.token(ANN, "leaked", AdminRole::Admin);
     let child = NewToken {
+        holder: None,
         certificate: None,
         id: name("child"),
         name: name("t"),

@@ -15,6 +15,10 @@ fn send(world: &mut World, session: &str, change: PortalChange) -> AdminReply {
 }
 
 fn link(customer: &str) -> PortalChange {
+    link_by(customer, None)
+}
+
+fn link_by(customer: &str, certificate: Option<&str>) -> PortalChange {
     let grant = PortalGrant {
         customer: name(customer),
         allow: [PortalArea::Keys].into(),
@@ -25,6 +29,7 @@ fn link(customer: &str) -> PortalChange {
         grant,
         link: PortalSecret([0; 32]),
         lifetime_ms: 300_000,
+        certificate: certificate.map(name),
     }
 }
 
@@ -155,4 +160,85 @@ fn the_portal_and_the_role_support_need_version_4() {
         &world.token(("ann", AdminRole::Admin), "t", AdminRole::Support),
         "cluster version 4",
     );
+}
+
+#[test]
+fn a_removed_oauth_client_lifts_no_restriction() {
+    let world = &mut World::new(&[]);
+    let file = json!({
+        "identity_provider": [{ "id": "idp", "issuer": "https://idp.example/", "audience": "api" }],
+        "oauth_client": [{ "provider": "idp", "id": "app", "license": "acme-1" }],
+    });
+    assert_done(&world.send("ann", apply(file)));
+    let removal = json!({ "oauth_client": [{ "provider": "idp", "id": "app", "remove": true }] });
+    assert_done(&world.send("ann", apply(removal)));
+    let key = RestrictedKey {
+        id: name("k1"),
+        license: name("acme-1"),
+        environment: Live,
+        mac: mac(1),
+        terms: Default::default(),
+        lifetime_ms: Some(86_400_000),
+    };
+    world.send("ann", Change::CreateRestrictedKey(Box::new(Tagged(key))));
+    send(world, "s", link("acme"));
+    send(world, "s", open(1));
+    assert_done(&send(world, "s", PortalChange::RevokeKey(name("k1"))));
+    assert_says(&send(world, "s", create("k2")), "restricted");
+}
+
+#[test]
+fn links_and_sessions_end_with_the_certificate_that_created_them() {
+    let world = &mut World::new(&[]);
+    for (session, certificate) in [("open", "a1"), ("unused", "a1"), ("other", "b2")] {
+        assert_done(&send(world, session, link_by("acme", Some(certificate))));
+        if session == "open" {
+            assert_done(&send(world, session, open(1)));
+        }
+    }
+    assert_done(&world.send(
+        "ann",
+        AccessChange::RevokeCertificate {
+            serial: name("a1"),
+            holder: None,
+        },
+    ));
+    world.restart();
+    assert_says(&send(world, "unused", open(1)), "has ended");
+    assert_done(&send(world, "other", open(1)));
+    assert_says(&send(world, "open", create("k1")), "has ended");
+}
+
+#[test]
+fn a_customer_adds_a_bounded_number_of_audit_entries_a_day() {
+    let world = &mut World::new(&[]);
+    world.send("ann", new_key("k1"));
+    world.send("ann", apply(json!({ "customer": [{ "id": "other" }] })));
+    let rotate_anew = |world: &mut World, number: u8| {
+        let session = format!("s{}", world.now);
+        assert_done(&send(world, &session, link("acme")));
+        send(world, &session, open(1));
+        send(
+            world,
+            &session,
+            PortalChange::RotateKey {
+                key: name("k1"),
+                mac: mac(number),
+                overlap_ms: 0,
+            },
+        )
+    };
+    for number in 2..202 {
+        assert_says(&rotate_anew(world, number), "KeyRotated");
+    }
+    world.restart();
+    assert_says(&rotate_anew(world, 202), "too many keys today");
+    for number in 201..1000 {
+        assert_done(&send(world, &format!("t{number}"), link("acme")));
+        world.now -= 60_000;
+    }
+    assert_says(&send(world, "u", link("acme")), "1000 links today");
+    assert_done(&send(world, "u", link("other")));
+    world.now += 86_400_000;
+    assert_says(&rotate_anew(world, 203), "KeyRotated");
 }

@@ -78,6 +78,8 @@ impl Connections {
 
     /// Serves one connection until it ends.
     pub(super) async fn serve(self: Arc<Self>, accepted: AcceptedConnection) {
+        // After the handshake, a connection has the bounds of this module and need not give way.
+        let presence = accepted.socket.presence().clone();
         let mut socket = BufReader::new(accepted.socket);
         if self.plain_http_on_loopback && accepted.peer.ip().to_canonical().is_loopback() {
             let first = match timeout(HANDSHAKE_DEADLINE, socket.fill_buf()).await {
@@ -85,6 +87,7 @@ impl Connections {
                 _ => return,
             };
             if first != TLS_HANDSHAKE {
+                let _busy = presence.busy();
                 return self.serve_anonymous(socket).await;
             }
         }
@@ -96,6 +99,7 @@ impl Connections {
             }
             Err(_) => return,
         };
+        let _busy = presence.busy();
         let chain = stream.get_ref().1.peer_certificates();
         let chain = chain.unwrap_or_default().to_vec();
         let peer = match chain.first().map(PeerIdentity::from_certificate) {

@@ -118,11 +118,13 @@ const LIMITS: ListenerLimits = ListenerLimits {
     idle_timeout: CONNECTION_AGE_MAX,
     // A stopping node does not wait for clients.
     drain_timeout: Duration::ZERO,
+    stays_open: false,
 };
 
 const PROTOCOL: HttpProtocol = HttpProtocol {
     head_timeout: HEAD_DEADLINE,
     head_bytes_max: None,
+    headers_max: None,
     streams_max: STREAMS_MAX,
     ping_interval: HEAD_DEADLINE,
     ping_timeout: HEAD_DEADLINE,
@@ -248,7 +250,7 @@ pub async fn serve(listener: AdminListener, tls: Tls, state: Arc<AdminState>, fa
 /// Serves metrics and health checks over plain HTTP until the node stops.
 pub async fn serve_metrics(listener: AdminListener, state: Arc<AdminState>, fatal: Fatal) {
     let router = open_routes().fallback(unknown_path).with_state(state);
-    let handle = move |accepted: AcceptedConnection| speak(accepted.socket, router.clone());
+    let handle = move |accepted| speak_to_anybody(accepted, router.clone());
     listener.listener.run(handle, fatal.stopping()).await;
 }
 
@@ -257,6 +259,19 @@ fn open_routes() -> Router<Arc<AdminState>> {
         .route("/metrics", get(metrics::metrics))
         .route("/livez", get(status::livez))
         .route("/readyz", get(status::readyz))
+}
+
+/// Works like [`speak`], on a connection that must give way between its requests if the listener is full.
+async fn speak_to_anybody(accepted: AcceptedConnection, router: Router) {
+    let presence = accepted.socket.presence().clone();
+    let keep = middleware::from_fn(move |request: Request, next: Next| {
+        let busy = presence.busy();
+        async move {
+            let _busy = busy;
+            next.run(request).await
+        }
+    });
+    speak(accepted.socket, router.layer(keep)).await;
 }
 
 /// Serves HTTP on one connection for at most [`CONNECTION_AGE_MAX`].

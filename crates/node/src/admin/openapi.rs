@@ -14,11 +14,12 @@ use utoipa::OpenApi;
 use utoipa_axum::routes;
 
 /// The paths whose `POST` takes none of the headers of a change, and never needs approval.
-const PLAIN_POSTS: [&str; 4] = [
+const PLAIN_POSTS: [&str; 5] = [
     "/admin/v1/keys/find",
     "/admin/v1/search",
     "/admin/v1/explain",
     "/admin/v1/portal-sessions",
+    "/admin/v1/portal-sessions/revoke",
 ];
 
 /// The start of the paths of backups, which change nothing in the ledger either.

@@ -1,7 +1,9 @@
 //! What a long-running command hears from its supervisor and tells it: signals and readiness.
 
 use crate::cli::output::Failure;
-use sd_notify::NotifyState;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -36,7 +38,38 @@ pub(super) fn service_signals() -> Result<impl Future<Output = ()> + Send + 'sta
 
 /// Tells systemd that the start has succeeded. Without systemd, this does nothing.
 pub(super) fn report_started() {
-    if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
+    if let Some(Err(error)) = std::env::var_os("NOTIFY_SOCKET").map(|name| notify(&name)) {
         tracing::warn!(%error, "cannot report the start to the socket in NOTIFY_SOCKET");
+    }
+}
+
+/// A name that begins with `@` is that of an abstract socket, and any other is a path.
+fn notify(socket: &OsStr) -> io::Result<()> {
+    let address = match socket.as_encoded_bytes() {
+        #[cfg(target_os = "linux")]
+        [b'@', name @ ..] => {
+            <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)
+        }
+        _ => SocketAddr::from_pathname(socket),
+    };
+    UnixDatagram::unbound()?
+        .send_to_addr(b"READY=1\n", &address?)
+        .map(drop)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use std::os::linux::net::SocketAddrExt;
+
+    #[test]
+    fn an_abstract_socket_is_told_of_the_start() {
+        let name = format!("tollgate-notify-{}", std::process::id());
+        let socket =
+            UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+        notify(format!("@{name}").as_ref()).unwrap();
+        let mut message = [0; 8];
+        socket.recv(&mut message).unwrap();
+        assert_eq!(&message, b"READY=1\n");
     }
 }

@@ -47,6 +47,7 @@ pub(crate) fn record() -> (RecordKey, Record) {
 fn changes() -> Vec<Change> {
     let (request, caller_role) = (57, AdminRole::Admin);
     let new = NewToken {
+        holder: None,
         certificate: None,
         id: name("3f9a"),
         name: name("ci"),
@@ -90,6 +91,7 @@ fn records() -> Vec<(AccessKey, AccessRecord)> {
     let (first, last) = (LedgerTime(1000), LedgerTime(2000));
     let kinds = [ResourceKind::Plans].into();
     let token = Token {
+        holder: None,
         certificate: None,
         id: name("3f9a"),
         name: name("ci"),
@@ -103,6 +105,7 @@ fn records() -> Vec<(AccessKey, AccessRecord)> {
         revoked: Some(first),
     };
     let request = ChangeRequest {
+        holder: None,
         id: 57,
         kinds: [ResourceKind::Plans].into(),
         author: name("token:ci:3f9a"),

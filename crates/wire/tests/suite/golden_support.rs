@@ -41,6 +41,7 @@ fn inquiries_and_portal_sessions_keep_their_bytes() {
     };
     let changes = [
         PortalChange::Create {
+            certificate: None,
             grant: parsed(GRANT),
             link: secret,
             lifetime_ms: 9,

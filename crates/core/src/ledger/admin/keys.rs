@@ -229,8 +229,34 @@ pub(super) fn rotate(
             help,
         )]);
     }
-    let mut rotated = key.clone();
     let end = LedgerTime(now.0.saturating_add(overlap_ms));
+    add_secret(ledger, command, (key.clone(), details), mac, end)
+}
+
+/// Gives the id of a revoked key to a new secret. The earlier secrets stay ended.
+pub(super) fn reissue(
+    ledger: &mut AdminLayer,
+    command: &AdminCommand,
+    id: &Name,
+    mac: &SecretMac,
+) -> AdminReply {
+    let Some(mut key) = ledger.catalog.key(id.as_str()).cloned() else {
+        return AdminReply::NotFound(format!("key {id}").into());
+    };
+    let end = key.revoked_at.take().unwrap_or(ledger.time());
+    let details = ledger.catalog.key_details(id.as_str()).clone();
+    add_secret(ledger, command, (key, details), mac, end)
+}
+
+/// Adds a secret to a key, whose other secrets work until `end` at the latest.
+fn add_secret(
+    ledger: &mut AdminLayer,
+    command: &AdminCommand,
+    (mut rotated, details): (Key, KeyDetails),
+    mac: &SecretMac,
+    end: LedgerTime,
+) -> AdminReply {
+    let (id, now) = (rotated.id.clone(), ledger.time());
     for secret in &mut rotated.secrets {
         secret.valid_until = Some(secret.valid_until.map_or(end, |until| until.min(end)));
     }

@@ -2,12 +2,13 @@
 
 use super::BillingLayer;
 use crate::base::ids::{Revision, SessionId};
-use crate::model::account::Name;
+use crate::model::account::{AccountId, Name};
 use crate::model::key_details::license_key_id;
 use crate::model::problem::Problem;
 use crate::protocol::command::{SpentLine, UsageLine};
 use crate::protocol::report_date::UsageItem;
 use crate::protocol::set_aside::{SetAsideLine, SetAsidePart, UsageImport};
+use crate::protocol::version::CLUSTER_VERSION_5;
 
 impl BillingLayer {
     /// Returns the entries that an import would post. There are none if the part has been counted.
@@ -41,11 +42,35 @@ impl BillingLayer {
                 "create it again, or pass --skip-unknown to leave such usage out",
             ));
         }
+        if self.cluster_version() >= CLUSTER_VERSION_5
+            && let Some((account, license)) =
+                part.lines.iter().find_map(|it| self.foreign_account(it))
+        {
+            return Err(Problem::new(
+                "account",
+                account,
+                format!("a quota of the license {license}, whose usage it comes with"),
+                "no edge writes such an entry, so import the file as the edge left it",
+            ));
+        }
         Ok(part
             .lines
             .iter()
             .filter_map(|it| self.known_entry(it))
             .collect())
+    }
+
+    /// A quota in which an entry counts its usage although that is somebody else's, and the usage's license.
+    fn foreign_account<'e>(&self, entry: &'e SetAsideLine) -> Option<(&'e AccountId, &'e Name)> {
+        let usage = entry.usage()?;
+        let customer = &self.catalog.license(usage.license.as_str())?.customer;
+        let is_own = |account: &AccountId| {
+            let parts = account.parts();
+            (parts.environment, parts.customer) == (usage.environment, customer.as_str())
+                && parts.license.is_none_or(|it| it == usage.license.as_str())
+        };
+        let foreign = entry.spent().iter().find(|line| !is_own(&line.account));
+        foreign.map(|line| (&line.account, &usage.license))
     }
 
     /// True if the part is a report that this ledger has applied.

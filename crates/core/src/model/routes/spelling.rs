@@ -109,6 +109,9 @@ fn spellings(path: &str, rules: PathRules) -> Result<Vec<(String, bool)>, &'stat
         if splits || !is_decoded {
             next.push((path.replace('\\', "/"), *is_decoded));
         }
+        if *is_decoded {
+            next = next.into_iter().flat_map(without_controls).collect();
+        }
         for spelling in next {
             if !all.contains(&spelling) {
                 all.push(spelling);
@@ -120,6 +123,18 @@ fn spellings(path: &str, rules: PathRules) -> Result<Vec<(String, bool)>, &'stat
         done += 1;
     }
     Ok(all)
+}
+
+/// What a backend may make of the control characters that a second decoding gives, as for the text
+/// `50%10`. It may keep them, drop them, or end the path at the first one.
+fn without_controls((path, is_decoded): (String, bool)) -> Vec<(String, bool)> {
+    let Some((before, _)) = path.split_once(char::is_control) else {
+        return vec![(path, is_decoded)];
+    };
+    let [kept, dropped] = ["\u{fffd}", ""].map(|by| path.replace(char::is_control, by));
+    [kept, dropped, before.to_owned()]
+        .map(|it| (it, is_decoded))
+        .into()
 }
 
 /// Names what lets a spelling lead to any endpoint, including one that has no route. After a leading

@@ -6,8 +6,8 @@ mod table;
 use super::access::AccessChange;
 use super::admin::{Change, Item};
 use super::version::{
-    CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_4, CLUSTER_VERSION_FIRST,
-    EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_FIRST,
+    CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_4, CLUSTER_VERSION_5,
+    CLUSTER_VERSION_FIRST, EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_FIRST,
 };
 use crate::model::account::Per;
 use crate::model::catalog::{LIMITS_PER_PLAN_MAX, Limit};
@@ -32,6 +32,7 @@ const EDGE_2: Needs = Needs::new(CLUSTER_VERSION_FIRST, EDGE_PROTOCOL_2);
 // These are for additions that are not sent to edges.
 const CLUSTER_3: Needs = Needs::new(CLUSTER_VERSION_3, EDGE_PROTOCOL_FIRST);
 const CLUSTER_4: Needs = Needs::new(CLUSTER_VERSION_4, EDGE_PROTOCOL_FIRST);
+const CLUSTER_5: Needs = Needs::new(CLUSTER_VERSION_5, EDGE_PROTOCOL_FIRST);
 
 impl Needs {
     const fn new(cluster: u32, edge: u16) -> Self {
@@ -81,6 +82,9 @@ impl Change {
             }
             Self::Destination(change) => return (version, change.id.kind.to_string()),
             Self::Access(change) if matches!(change.0, AccessChange::NoteBackup { .. }) => "backup",
+            Self::Access(change) if matches!(change.0, AccessChange::EndPortalSessions(_)) => {
+                "ending portal sessions"
+            }
             Self::Access(_) => "tokens and approvals",
             Self::Billing(_) => "billing",
             Self::AddCredit(_) => "credit",

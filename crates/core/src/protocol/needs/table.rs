@@ -4,7 +4,7 @@
 //! Give it the version that is not released yet, and never change the line of a released one. The
 //! compiler reports a missing field of a struct here as "inaccessible", because of the macro.
 
-use super::{CLUSTER_3, CLUSTER_4, EDGE_2, Needs, V1, V2, V4, Versioned};
+use super::{CLUSTER_3, CLUSTER_4, CLUSTER_5, EDGE_2, Needs, V1, V2, V4, Versioned};
 use crate::base::tagged::{Tagged, is_default};
 use crate::model::account::{Environment, Per};
 use crate::model::calendar::{Calendar, StatedCalendar, Zone};
@@ -87,6 +87,11 @@ fn cluster_4<T: Default + PartialEq>(value: &T) -> Needs {
     CLUSTER_4.when(!is_default(value))
 }
 
+/// The rule for a field that cluster version 5 added, and that is not sent to edges.
+fn cluster_5<T: Default + PartialEq>(value: &T) -> Needs {
+    CLUSTER_5.when(!is_default(value))
+}
+
 /// The rule for a field that version 4 added, and that is sent to edges.
 fn v4<T: Default + PartialEq>(value: &T) -> Needs {
     V4.when(!is_default(value))
@@ -139,7 +144,7 @@ fields! {
     SeatId { license: any, environment: inner, user: any }
     NewToken {
         id: any, name: any, role: inner, sha256: any, lifetime_ms: any, caller_role: inner,
-        certificate: cluster_4,
+        certificate: cluster_4, holder: cluster_5,
     }
     PortalGrant { customer: any, allow: all, max_keys: any, return_url: any }
     DestinationChange { id: any, action: inner }
@@ -280,9 +285,12 @@ variants! {
         | Self::RevokeCertificate { serial: _, holder: _ }
         | Self::AdoptEdges => CLUSTER_4,
         Self::Portal(_, change) => CLUSTER_4.and(change.needs()),
+        Self::EndPortalSessions(_) => CLUSTER_5,
     }
     PortalChange {
-        Self::Create { grant, link: _, lifetime_ms: _ } => grant.needs(),
+        Self::Create { grant, link: _, lifetime_ms: _, certificate } => {
+            grant.needs().and(cluster_5(certificate))
+        }
         Self::Open(_)
         | Self::Close
         | Self::CreateKey { license: _, key: _, mac: _, name: _ }

@@ -225,6 +225,7 @@ fn describe(request: &ChangeRequest, now: LedgerTime) -> api::ChangeRequest {
         approver_roles: roles.map(|role| role.as_str().to_owned()).collect(),
         author: request.author.to_string(),
         person: request.person.to_string(),
+        holder: request.holder.as_ref().map(ToString::to_string),
         reason: request.reason.to_string(),
         revision: request.revision.to_string(),
         created_ms: request.created.0,

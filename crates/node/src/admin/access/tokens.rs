@@ -41,6 +41,7 @@ pub(super) async fn me(
         name: token.map_or(principal, |token| &token.name).to_string(),
         role: caller.role_name().to_owned(),
         person: ledger.person_of(principal).to_string(),
+        holder: ledger.holder_of(principal).map(ToString::to_string),
         method: token.map_or("certificate", |_| "token").to_owned(),
         principal: principal.to_string(),
         expires_ms: token.map(|token| token.expires.0),
@@ -111,6 +112,10 @@ pub(super) async fn create(
     let has_serials = state.ledger.read().cluster_version() >= CLUSTER_VERSION_4;
     let change = AccessChange::CreateToken(NewToken {
         certificate: connection.serial.clone().filter(|_| has_serials),
+        holder: request
+            .holder
+            .map(|it| changes::name("holder", &it))
+            .transpose()?,
         id: changes::name("id", &id)?,
         name: changes::name("name", &request.name)?,
         role,
@@ -189,6 +194,7 @@ pub(super) fn describe(ledger: &Ledger, token: &Token) -> api::Token {
         name: token.name.to_string(),
         role: token.role.as_str().to_owned(),
         person: token.person.to_string(),
+        holder: token.holder.as_ref().map(ToString::to_string),
         parent: token.parent.as_ref().map(ToString::to_string),
         status: status.to_owned(),
         created_ms: token.created.0,

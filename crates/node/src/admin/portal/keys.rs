@@ -2,7 +2,7 @@
 
 use super::read;
 use super::visitor::Visitor;
-use crate::admin::changes::random;
+use crate::admin::changes::{catch_up, random};
 use crate::admin::keys::{new_secret, overlap_of};
 use crate::admin::listings::SLICE_ROWS;
 use crate::admin::problem::{self, Problem};
@@ -100,7 +100,18 @@ pub(super) async fn create(
             "the name must be one line of at most {LABEL_BYTES_MAX} bytes"
         )));
     }
-    let key = credential::key_id(Slot::of(visitor.grant.customer.as_str()), &random::<16>()?);
+    // The revocation of the key that this one replaces may have gone to another node.
+    catch_up(&*visitor.state.consensus).await?;
+    let replaced = visitor
+        .state
+        .ledger
+        .read()
+        .key_to_replace(&license)
+        .cloned();
+    let key = match replaced {
+        Some(key) => key,
+        None => credential::key_id(Slot::of(visitor.grant.customer.as_str()), &random::<16>()?),
+    };
     let (composed, mac) = new_secret(&visitor.state, Environment::Live, &key)?;
     visitor
         .change(PortalChange::CreateKey {

@@ -4,6 +4,7 @@ use super::visitor::{PortalCounter, Visitor, new_token, not_signed_in};
 use crate::admin::AdminState;
 use crate::admin::access;
 use crate::admin::changes::{About, external_id, judged, name, random, read, submit};
+use crate::admin::connection::Connection;
 use crate::admin::problem::{self, Problem};
 use crate::admin::roles::Caller;
 use axum::Json;
@@ -13,10 +14,13 @@ use axum::http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tollgate_api::support::{NewPortalSession, PortalLink};
+use tollgate_api::support::{
+    NewPortalSession, PortalLink, RevokePortalSessions, RevokedPortalSessions,
+};
 use tollgate_core::base::hex;
 use tollgate_core::protocol::access::AccessChange;
 use tollgate_core::protocol::portal::{PortalArea, PortalChange, PortalGrant};
+use tollgate_core::protocol::version::CLUSTER_VERSION_5;
 
 /// Create a link to the customer portal
 ///
@@ -29,6 +33,7 @@ use tollgate_core::protocol::portal::{PortalArea, PortalChange, PortalGrant};
 pub(super) async fn create(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
+    Extension(connection): Extension<Arc<Connection>>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<PortalLink>), Problem> {
@@ -83,6 +88,7 @@ pub(super) async fn create(
     )?;
     let (token, link) = new_token(&id)?;
     let lifetime_ms = settings.link_lifetime.as_secs() * 1000;
+    let has_serials = state.ledger.read().cluster_version() >= CLUSTER_VERSION_5;
     let mut command = about.command(
         AccessChange::Portal(
             id,
@@ -90,6 +96,7 @@ pub(super) async fn create(
                 grant,
                 link,
                 lifetime_ms,
+                certificate: connection.serial.clone().filter(|_| has_serials),
             },
         )
         .into(),
@@ -102,6 +109,30 @@ pub(super) async fn create(
         expires_ms: now.plus_ms(lifetime_ms).0,
     };
     Ok((StatusCode::CREATED, Json(link)))
+}
+
+/// End a customer's portal sessions
+///
+/// The links that it has not used yet end too. Call this when a customer signs out of your application,
+/// changes its password or removes a user.
+#[utoipa::path(post, path = "/admin/v1/portal-sessions/revoke", tag = "customers",
+    operation_id = "revoke_portal_sessions", request_body = RevokePortalSessions,
+    responses((status = 200, description = "The customer has no session any more.", body = RevokedPortalSessions)))]
+pub(super) async fn revoke(
+    State(state): State<Arc<AdminState>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<RevokedPortalSessions>, Problem> {
+    let request: RevokePortalSessions = read(body).await?;
+    let usual =
+        (!headers.contains_key("x-tollgate-reason")).then(|| "signed out of the portal".to_owned());
+    let about = About::new(&caller, &headers, request.reason.or(usual))?;
+    let change = AccessChange::EndPortalSessions(external_id("customer", &request.customer)?);
+    let mut command = about.command(change.into());
+    command.idempotency_key = None;
+    let (_, changed) = judged(submit(&state, command).await?)?;
+    Ok(Json(RevokedPortalSessions { changed }))
 }
 
 /// Exchanges the token of a link for that of its session.

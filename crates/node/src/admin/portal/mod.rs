@@ -12,7 +12,8 @@ mod visitor;
 use super::problem::{self, Problem};
 use super::routes::Routes;
 use super::{
-    AdminListener, AdminState, access, console, speak, status, unknown_path, wrong_method,
+    AdminListener, AdminState, access, console, speak_to_anybody, status, unknown_path,
+    wrong_method,
 };
 use crate::base::fatal::Fatal;
 use crate::config::{NodeConfigError, PortalSection};
@@ -67,9 +68,11 @@ impl Portal {
     }
 }
 
-/// The route of the admin API that creates links.
+/// The routes of the admin API that create links and end sessions.
 pub(super) fn admin_routes() -> Routes {
-    Routes::new().routes(routes!(links::create))
+    Routes::new()
+        .routes(routes!(links::create))
+        .routes(routes!(links::revoke))
 }
 
 /// Serves the portal over plain HTTP until the node stops.
@@ -101,7 +104,7 @@ pub(crate) async fn serve(listener: AdminListener, state: Arc<AdminState>, fatal
         .fallback(unknown_path)
         .layer(middleware::map_response(problem::of_rejection))
         .with_state(state);
-    let handle = move |accepted: AcceptedConnection| speak(accepted.socket, router.clone());
+    let handle = move |accepted: AcceptedConnection| speak_to_anybody(accepted, router.clone());
     listener.listener.run(handle, fatal.stopping()).await;
 }
 

@@ -2,7 +2,8 @@
 //!
 //! It has a runtime of its own, so that hashing and TLS never delay the node's tasks.
 
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting};
+use super::listing::TolerantListings;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum};
 use object_store::path::Path as ObjectKey;
 use object_store::{
     ClientConfigKey, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
@@ -38,6 +39,9 @@ impl S3Bucket {
         drop(rustls::crypto::ring::default_provider().install_default());
         let mut builder = AmazonS3Builder::from_env()
             .with_bucket_name(name)
+            .with_http_connector(TolerantListings)
+            // Some providers lack the call that deletes several objects.
+            .with_disable_bulk_delete(true)
             .with_retry(RetryConfig {
                 max_retries: RETRIES_MAX,
                 ..RetryConfig::default()
@@ -50,6 +54,13 @@ impl S3Bucket {
             if std::env::var_os(variable).is_none() {
                 builder = builder.with_config(Setting::Client(key), default);
             }
+        }
+        // A bucket with Object Lock refuses a part without a checksum. The variable is that of AWS's tools.
+        let calculation = std::env::var("AWS_REQUEST_CHECKSUM_CALCULATION").unwrap_or_default();
+        if builder.get_config_value(&Setting::Checksum).is_none()
+            && !calculation.eq_ignore_ascii_case("when_required")
+        {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
         check_settings(&builder)?;
         let mut runtime = tokio::runtime::Builder::new_current_thread();

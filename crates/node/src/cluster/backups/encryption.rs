@@ -4,12 +4,19 @@ use crate::storage::backup::BackupError;
 use age::{DecryptError, Decryptor, Encryptor, Identity, IdentityFile, Recipient};
 use serde::Deserialize;
 use std::fs::File;
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 /// How every encrypted file begins.
 pub(super) const MAGIC: &[u8] = b"age-encryption.org/";
+
+/// The most public keys of one backup.
+const RECIPIENTS_MAX: usize = 128;
+/// The longest header, which has room for that many post-quantum keys. The library has no such bound,
+/// and parses the header again for each of its lines.
+const HEADER_BYTES_MAX: u64 = 256 * 1024;
+const HEADER_LINES_MAX: usize = 4096;
 
 /// The public keys that can read a backup. Without any, it is not encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -20,6 +27,11 @@ impl TryFrom<Vec<String>> for Recipients {
     type Error = String;
 
     fn try_from(keys: Vec<String>) -> Result<Self, String> {
+        if keys.len() > RECIPIENTS_MAX {
+            return Err(format!(
+                "a backup can have at most {RECIPIENTS_MAX} recipients"
+            ));
+        }
         let recipients = Self(keys);
         recipients.encryptor()?;
         Ok(recipients)
@@ -93,7 +105,11 @@ impl Identities {
         name: &Path,
     ) -> Result<impl Read + use<R>, BackupError> {
         let keys = self.0.iter().map(|key| &**key as &dyn Identity);
-        let opened = Decryptor::new_buffered(BufReader::new(input)).and_then(|it| it.decrypt(keys));
+        let mut input = BufReader::new(input);
+        let header = read_header(&mut input).map_err(DecryptError::Io);
+        let opened = header
+            .and_then(|header| Decryptor::new_buffered(io::Cursor::new(header).chain(input)))
+            .and_then(|it| it.decrypt(keys));
         opened.map_err(|error| match error {
             DecryptError::NoMatchingKeys => BackupError::Refused(format!(
                 "the backup {} is encrypted{}: pass --identity with the private key of one of its \
@@ -110,5 +126,40 @@ impl Identities {
                 what: format!("it cannot be decrypted ({error})"),
             },
         })
+    }
+}
+
+/// Reads up to the end of the line with the header's MAC.
+fn read_header(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    let (mut input, mut header) = (input.take(HEADER_BYTES_MAX), Vec::new());
+    for _ in 0..HEADER_LINES_MAX {
+        let start = header.len();
+        input.read_until(b'\n', &mut header)?;
+        if header[start..].starts_with(b"---") && header.ends_with(b"\n") {
+            return Ok(header);
+        }
+    }
+    Err(io::Error::other(format!(
+        "its header does not end within {HEADER_LINES_MAX} lines and {HEADER_BYTES_MAX} bytes"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_without_an_end_is_not_read_for_ever() {
+        let stanzas = "-> a\n\n".repeat(30_000);
+        let endless: [Box<dyn Read>; 2] =
+            [Box::new(stanzas.as_bytes()), Box::new(io::repeat(b'a'))];
+        for rest in endless {
+            let file = b"age-encryption.org/v1\n".chain(rest);
+            let error = Identities::default()
+                .decrypt(file, Path::new("a"))
+                .err()
+                .unwrap();
+            assert!(error.to_string().contains("does not end within"), "{error}");
+        }
     }
 }

@@ -5,6 +5,7 @@
 
 mod bucket;
 mod encryption;
+mod listing;
 mod location;
 mod name;
 mod schedule;

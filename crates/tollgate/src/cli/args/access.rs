@@ -47,6 +47,10 @@ pub struct NewTokenArgs {
     /// The role of the new token.
     #[arg(long, value_parser = ["admin", "operator", "billing", "support", "viewer"])]
     pub role: String,
+    /// The person to whom you hand the token, by the name in their certificate if they have one. They
+    /// cannot approve what the token requests.
+    #[arg(long, value_name = "NAME")]
+    pub holder: Option<String>,
     /// How long the token is valid, up to 366d.
     #[arg(long, default_value = "30d", value_name = "DURATION", value_parser = tollgate_core::base::duration::parse)]
     pub expires: Duration,

@@ -57,6 +57,7 @@ async fn create(format: OutputFormat, args: &NewTokenArgs) -> Result<(), Failure
     let body = json!(CreateToken {
         name: args.name.clone(),
         role: args.role.clone(),
+        holder: args.holder.clone(),
         lifetime_ms: u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX),
         reason: Some(change.reason.clone()),
     });
@@ -87,7 +88,10 @@ fn to_table(tokens: &[api::Token]) -> String {
             token.id.clone(),
             token.name.clone(),
             token.role.clone(),
-            token.person.clone(),
+            match &token.holder {
+                Some(holder) => format!("{holder} (from {})", token.person),
+                None => token.person.clone(),
+            },
             token.status.clone(),
             time(token.expires_ms),
             token.last_used_ms.map_or_else(|| "never".to_owned(), time),

@@ -33,6 +33,7 @@ async fn find_or_create_token(node: &DevNode) -> Result<String, Failure> {
     let body = json!(CreateToken {
         name: "dev-console".to_owned(),
         role: "admin".to_owned(),
+        holder: None,
         lifetime_ms: TOKEN_LIFETIME_MS_MAX,
         reason: Some("the console link that tollgate dev prints".to_owned()),
     });

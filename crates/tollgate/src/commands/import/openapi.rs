@@ -16,6 +16,9 @@ const REFERENCES_MAX: usize = 16;
 /// a small document from taking much memory or time.
 const TEXT_BYTES_MAX: usize = 4 * PATTERN_BYTES_MAX;
 
+/// How many parameters of a list are looked at.
+const PARAMETERS_MAX: usize = 256;
+
 /// How many servers are compared with the first.
 const SERVERS_MAX: usize = 32;
 
@@ -29,6 +32,8 @@ pub(super) struct ApiOperation {
     pub(super) method: String,
     /// The path template, including the base path.
     pub(super) path: String,
+    /// The names of the parameters whose values may contain slashes.
+    pub(super) multi_segment: BTreeSet<String>,
     /// The `operationId`.
     pub(super) id: Option<String>,
     /// The scopes that a caller needs, or `None` if the operation needs no credential.
@@ -91,7 +96,9 @@ pub(super) fn operations(
                 )));
             }
             let id = operation["operationId"].as_str();
+            let parameters = [operation.get("parameters"), field("parameters")];
             operations.push(ApiOperation {
+                multi_segment: multi_segment(document, &parameters, &path),
                 scopes: scopes(security, &format!("{method} {path}"), notes).map_err(wrong)?,
                 id: id.map(|id| id.chars().take(TEXT_BYTES_MAX).collect()),
                 method,
@@ -108,6 +115,20 @@ pub(super) fn operations(
         return Err("`paths` has no operations".to_owned());
     }
     Ok(operations)
+}
+
+/// The parameters of a path that are marked with `x-multi-segment`, as in GitHub's document.
+fn multi_segment(document: &Value, lists: &[Option<&Value>], path: &str) -> BTreeSet<String> {
+    let lists = lists.iter().flatten().filter_map(|list| list.as_array());
+    let all = lists.flat_map(|list| list.iter().take(PARAMETERS_MAX));
+    let all = all.filter_map(|it| referred(document, it).ok()?.pop());
+    // Every scalar of a YAML document is a string.
+    let is_true = |it: &Value| *it == true || it == "true";
+    let marked = all.filter(|it| it["in"] == "path" && is_true(&it["x-multi-segment"]));
+    let names = marked.filter_map(|it| it["name"].as_str());
+    let names =
+        names.filter(|name| name.len() < path.len() && path.contains(&format!("{{{name}}}")));
+    names.map(str::to_owned).collect()
 }
 
 /// Checks the version, and returns the base path if it is Swagger 2.0. That has `basePath` in place

@@ -17,18 +17,65 @@ pub(super) fn routes(
     notes: &mut Notes,
 ) -> Result<Vec<Route>, String> {
     let (mut routes, mut ids) = (Vec::new(), BTreeSet::new());
-    for operation in operations {
-        let route = route(&operation, &mut ids, notes);
+    for operation in &operations {
+        let route = route(operation, &mut ids, notes);
         routes
             .push(route.map_err(|why| format!("{} {}: {why}", operation.method, operation.path))?);
+    }
+    let mut deeper = BTreeSet::new();
+    for (at, operation) in operations.iter().enumerate() {
+        let Some((start, name)) = before_slashes(&routes[at].pattern, operation) else {
+            continue;
+        };
+        // A pattern can have `{*name}` only at its end, and not beside another parameter.
+        let shared = format!("{}/{{", shape(&start).trim_end_matches('/'));
+        let is_beside = |it: &&Route| shape(&it.pattern).starts_with(&shared);
+        let parsed =
+            |rest: String| format!("{}/{rest}", start.to_string().trim_end_matches('/')).parse();
+        if operation.path.ends_with(&format!("{{{name}}}"))
+            && routes.iter().filter(is_beside).count() == 1
+        {
+            routes[at].pattern =
+                parsed(format!("{{*{name}}}")).map_err(|error| format!("{error}"))?;
+        } else if let Ok(pattern) = parsed(format!("{{{name}}}/{{*deeper}}")) {
+            let id = unique_id(operation, &mut ids)?;
+            deeper.insert(id.clone());
+            routes.push(Route {
+                id,
+                pattern,
+                ..routes[at].clone()
+            });
+        }
     }
     loop {
         routes = merged(routes, notes);
         let Err(conflict) = Router::new(routes.iter().cloned().map(Arc::new)) else {
             return Ok(routes);
         };
-        widen(&mut routes, &conflict, notes)?;
+        let is_deeper = |it: &Route| {
+            deeper.contains(&it.id) && [&conflict.route, &conflict.with].contains(&&it.id)
+        };
+        match routes.iter().position(is_deeper) {
+            Some(at) => drop(notes.insert(format!(
+                "{} would overlap another path, so its parameter cannot contain a slash.",
+                routes.remove(at).pattern
+            ))),
+            None => widen(&mut routes, &conflict, notes)?,
+        }
     }
+}
+
+/// The part of a pattern before its first parameter that may contain slashes, and that parameter's name.
+fn before_slashes<'o>(
+    pattern: &Pattern,
+    operation: &'o ApiOperation,
+) -> Option<(Pattern, &'o str)> {
+    let text = pattern.to_string();
+    let names = operation.multi_segment.iter();
+    let places =
+        names.filter_map(|name| Some((format!("{text}/").find(&format!("/{{{name}}}/"))?, name)));
+    let (at, name) = places.min()?;
+    Some((text[..=at].parse().ok()?, name))
 }
 
 fn route(

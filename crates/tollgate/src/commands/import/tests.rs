@@ -143,3 +143,31 @@ fn a_document_that_cannot_be_imported_says_why() {
         assert!(error.contains(why), "{why} in {error}");
     }
 }
+
+#[test]
+fn a_parameter_of_several_segments_may_contain_slashes() {
+    let (routes, _) = imported(
+        "openapi: 3.0.3
+paths:
+  /contents/{path}:
+    get: { operationId: file, parameters: [ { $ref: '#/components/parameters/path' } ] }
+  /branches/{path}:
+    parameters: [ { $ref: '#/components/parameters/path' } ]
+    get: { operationId: branch }
+  /branches/{path}/protection:
+    get: { operationId: protection }
+components:
+  parameters:
+    path: { name: path, in: path, x-multi-segment: true }
+",
+    );
+    assert_routes(
+        routes,
+        &[
+            "branch-2: GET /branches/{path}/{*deeper} []",
+            "branch: GET /branches/{path} []",
+            "file: GET /contents/{*path} []",
+            "protection: GET /branches/{path}/protection []",
+        ],
+    );
+}

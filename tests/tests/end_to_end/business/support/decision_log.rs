@@ -93,6 +93,18 @@ fn a_line_says_who_asked_what_was_decided_and_what_was_settled() {
         "POST /v1/settle",
         json!({ "reservation": reserve(6)["reservation"], "costs": { "tokens": 12 } }),
     );
+    let trace = format!("traceparent: 00-{TRACE}-{:016}-01", 9);
+    send(
+        proxy,
+        key,
+        "QUERY /orders/1",
+        &[&trace, "x-api-key: another"],
+        &Value::Null,
+    )
+    .problem(400);
+    ask(proxy, 10, "POST /v1/chat/completions", json!([])).problem(400);
+    let unauthenticated = json!({ "credential": "a-wrong-secret", "user": key });
+    ask(api, 11, "POST /v1/check", unauthenticated);
     // The shutdown ends this one.
     reserve(7);
     ask(api, 8, "POST /v1/check", json!({ "peek": true }));
@@ -132,7 +144,11 @@ fn a_line_says_who_asked_what_was_decided_and_what_was_settled() {
         [null, "credential_invalid", null, null, null],
         ["acme-main", "ok", null, 5000, 12],
         ["acme-main", "ok", null, 5000, 5000],
+        [null, "bad_request", null, null, null],
+        ["acme-main", "malformed_body", null, null, null],
+        [null, "credential_invalid", null, null, null],
     ]);
+    assert_eq!(lines[7]["http.request.method"], "QUERY");
     assert_eq!(Value::from_iter(rest), expected);
 }
 

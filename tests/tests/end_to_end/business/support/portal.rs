@@ -1,6 +1,6 @@
 //! The portal's API. Requests go to the three nodes in turn, as they would behind a load balancer.
 
-use super::{Desk, await_reason, column, send, text};
+use super::{CATALOG, Desk, await_reason, column, send, text};
 use crate::guarding::client::Response;
 use crate::tools::root;
 use serde_json::{Value, json};
@@ -360,4 +360,55 @@ fn a_link_works_once_and_the_number_of_keys_holds_across_nodes() {
         text(&desk.token["id"])
     ));
     browser.ask("GET /me").problem(401);
+}
+
+#[test]
+fn replacing_a_key_gives_no_new_quota_and_one_call_ends_a_customers_sessions() {
+    let desk = Desk::start();
+    let per_key = CATALOG.replace(
+        r#"name = "calls", quota = 100,"#,
+        r#"name = "each", per = "key", quota = 100,"#,
+    );
+    fs::write(desk.cluster.dir().join("own.toml"), per_key).unwrap();
+    desk.cluster.done("apply -f own.toml --reason test");
+    let [acme, globex] = ["acme", "globex"].map(|customer| json!({ "customer": customer }));
+    let (browser, edge) = (
+        Browser::signed_in(&desk, &acme),
+        desk.cluster.edge_address(),
+    );
+    await_reason(edge, &desk.acme, ("/orders/1", 100), "ok");
+    assert_eq!(
+        browser
+            .ask(&format!("POST /keys/{}/revoke", text(&desk.acme["key"])))
+            .status,
+        200
+    );
+    let new = browser.ask("POST /licenses/acme-main/keys").json();
+    await_reason(edge, &new, ("/orders/1", 101), "quota_exceeded");
+    let check = json!({ "method": "GET", "path": "/orders/1" });
+    let reason = |key: &Value| {
+        send(
+            edge,
+            text(&key["credential"]),
+            "POST /v1/check",
+            &[],
+            &check,
+        )
+        .json()["reason"]
+            .take()
+    };
+    assert_eq!(reason(&new), "quota_exceeded");
+    assert!(text(&reason(&desk.acme)).starts_with("credential_"));
+
+    let (unused, other) = (
+        Browser::with_link(&desk, &acme),
+        Browser::signed_in(&desk, &globex),
+    );
+    assert_eq!(
+        desk.admin(200, "POST /portal-sessions/revoke", &acme)["changed"],
+        2
+    );
+    browser.ask("POST /licenses/acme-main/keys").problem(401);
+    unused.ask("POST /open").problem(401);
+    assert_eq!(other.ask("POST /licenses/globex-main/keys").status, 201);
 }

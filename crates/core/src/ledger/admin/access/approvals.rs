@@ -76,6 +76,7 @@ fn request(
         fingerprint: command.change.fingerprint(),
         bytes: requests::size_bytes(&command.change, &diff),
         decision: None,
+        holder: ledger.holder_of(&command.principal).cloned(),
     };
     // Imports and write-offs of lost units are retried without an idempotency key.
     let is_same = |it: &&ChangeRequest| {
@@ -145,11 +146,17 @@ pub(super) fn approve(
     role: AdminRole,
 ) -> Result<AdminReply, AdminReply> {
     let request = find_pending(ledger, id)?;
-    if ledger.person_of(&command.principal) == request.person {
+    let approver = ledger.person_of(&command.principal);
+    let approvers = [Some(&approver), ledger.holder_of(&command.principal)];
+    let authors = [Some(&request.person), request.holder.as_ref()];
+    if let Some(person) = authors
+        .into_iter()
+        .flatten()
+        .find(|it| approvers.contains(&Some(it)))
+    {
         let why = format!(
-            "{} requested change {id} and cannot approve it, whichever certificate or token is \
-             used: another person must",
-            request.person
+            "{person} requested change {id} and cannot approve it, whichever certificate or token is \
+             used: another person must"
         );
         return Err(AccessReply::Forbidden(why).into());
     }
@@ -278,7 +285,7 @@ fn decide(
 
 /// A pending request for the audit log.
 fn view(request: &ChangeRequest) -> Value {
-    json!({
+    let mut view = json!({
         "status": "pending",
         "requested_by": request.person,
         "kinds": request.kinds,
@@ -286,7 +293,11 @@ fn view(request: &ChangeRequest) -> Value {
         "diff_sha256": hex::encode(&request.diff_sha256),
         "revision": request.revision.to_string(),
         "expires": request.expires.0,
-    })
+    });
+    if let Some(holder) = &request.holder {
+        view["holder"] = json!(holder);
+    }
+    view
 }
 
 fn record(

@@ -54,7 +54,7 @@ pub(super) fn of_change(change: &Change) -> ResourceKinds {
             AccessChange::CreateToken(_) => Some(Kind::Tokens),
             AccessChange::SetPolicy(_) => Some(Kind::Policy),
             // The portal makes no new secrets while keys need approval.
-            AccessChange::Portal(..) => None,
+            AccessChange::Portal(..) | AccessChange::EndPortalSessions(_) => None,
             AccessChange::RevokeToken { .. }
             | AccessChange::RevokeCertificate { .. }
             | AccessChange::AdoptEdges

@@ -11,6 +11,7 @@ mod effects;
 mod kinds;
 mod policy;
 mod portal;
+mod portal_keys;
 mod preview;
 mod records;
 mod requests;
@@ -19,7 +20,7 @@ mod tokens;
 pub use api_use::API_USES_MAX;
 pub use records::{
     AccessKey, AccessRecord, ApiUse, ChangeRequest, Decision, Difference, Outcome, Policy,
-    PortalSession, Revocation, Token,
+    PortalDay, PortalSession, Revocation, Token,
 };
 pub(crate) use records::{AccessTable, table};
 pub use requests::{
@@ -100,6 +101,7 @@ pub(super) fn apply(
         AccessChange::Portal(id, change) => {
             portal::apply(ledger, command, id, change).unwrap_or_else(identity)
         }
+        AccessChange::EndPortalSessions(customer) => portal::end_all(ledger, command, customer),
         AccessChange::SetPolicy(kinds) => policy::set(ledger, command, kinds),
         AccessChange::Approve {
             request,

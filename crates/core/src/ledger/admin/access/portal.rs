@@ -3,20 +3,20 @@
 //! The node verifies a session's secret. The ledger decides who is first to use a link, whose keys a
 //! session may change and how many there may be, so requests that race on several nodes cannot get more.
 
-use super::records::{AccessKey, AccessRecord, PortalSession};
+use super::portal_keys::{self, SUSPENDED};
+use super::records::{AccessKey, AccessRecord, PortalDay, PortalSession, Token};
 use super::{audit, done, unchanged};
-use crate::base::tagged::{Tagged, is_default};
+use crate::base::tagged::Tagged;
 use crate::base::time::LedgerTime;
-use crate::ledger::admin::{AdminLayer, keys, upsert};
-use crate::model::account::{Environment, Name};
-use crate::model::catalog::{Key, LicenseStatus, SecretMac};
+use crate::ledger::admin::{AdminLayer, keys};
+use crate::model::account::Name;
+use crate::model::catalog::SecretMac;
 use crate::model::key_details::KeyKind;
-use crate::model::labels::LabelOwner;
 use crate::protocol::access::{AccessReply, ResourceKind};
-use crate::protocol::admin::{AdminCommand, AdminReply, Item};
+use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::audit::Action;
 use crate::protocol::portal::{PortalArea, PortalChange, PortalGrant, PortalSecret};
-use crate::protocol::resources::{LabelChange, ResourceItem};
+use crate::protocol::version::CLUSTER_VERSION_5;
 use serde_json::json;
 
 /// How long a session lasts after its link was used.
@@ -27,29 +27,25 @@ const SESSIONS_MAX: usize = 100_000;
 const REMOVED_AT_ONCE: usize = 16;
 /// The most keys that one session creates or rotates, because each leaves an audit entry.
 const NEW_SECRETS_MAX: u32 = 100;
-/// The portal creates no key for a customer that has had this many, because revoked keys are kept.
-const KEYS_EVER_MAX: usize = 2000;
-const SUSPENDED: &str = "the API's provider has suspended a key: contact them";
+/// The same for one customer in a day of UTC, and for its links. The audit log is never shortened.
+const NEW_SECRETS_PER_DAY_MAX: u32 = 200;
+const LINKS_PER_DAY_MAX: u32 = 1000;
+const DAY_MS: u64 = 86_400_000;
 
 impl AdminLayer {
-    /// A portal session, unless it has ended by `now` or the token that created it was revoked.
+    /// A portal session, unless it has ended by `now`, or the token or certificate that created it has.
     #[must_use]
     pub fn portal_session(&self, id: &Name, now: LedgerTime) -> Option<&PortalSession> {
         let AccessRecord::Portal(session) = self.access.get(&AccessKey::Portal(id.clone()))? else {
             return None;
         };
-        let is_revoked = self
-            .token_of(&session.creator)
-            .is_some_and(|it| it.revoked.is_some());
-        (now < session.expires && !is_revoked).then_some(&session.0)
-    }
-
-    /// The keys that a customer manages in the portal. OAuth clients and the like are the seller's to manage.
-    fn portal_keys<'a>(&'a self, customer: &Name) -> impl Iterator<Item = &'a Key> + use<'a> {
-        let licenses = self.catalog.licenses_of(customer);
-        let keys = licenses.flat_map(|license| self.catalog.keys_of(&license.id, None));
-        keys.filter(|key| !self.is_declared(&key.id))
-            .take(KEYS_EVER_MAX)
+        let has_expired =
+            |it: &Token| self.cluster_version() >= CLUSTER_VERSION_5 && now >= it.expires;
+        let creator_has_ended = match self.token_of(&session.creator) {
+            Some(token) => token.revoked.is_some() || has_expired(token),
+            None => (session.certificate.as_ref()).is_some_and(|it| self.revocation(it).is_some()),
+        };
+        (now < session.expires && !creator_has_ended).then_some(&session.0)
     }
 
     /// False while keys need approval. Whoever can create a link could otherwise ask for a key in the
@@ -59,7 +55,7 @@ impl AdminLayer {
         !self.approval_policy().contains(&ResourceKind::Keys)
     }
 
-    fn is_declared(&self, key: &Name) -> bool {
+    pub(super) fn is_declared(&self, key: &Name) -> bool {
         matches!(
             self.catalog.key_details(key.as_str()).kind,
             KeyKind::Declared { .. }
@@ -80,7 +76,7 @@ impl AdminLayer {
     }
 }
 
-fn require(condition: bool, otherwise: &str) -> Result<(), AdminReply> {
+pub(super) fn require(condition: bool, otherwise: &str) -> Result<(), AdminReply> {
     match condition {
         true => Ok(()),
         false => Err(AccessReply::Forbidden(otherwise.to_owned()).into()),
@@ -101,19 +97,16 @@ pub(super) fn apply(
                 grant,
                 link,
                 lifetime_ms,
+                certificate,
             },
             None,
         ) => {
-            return Ok(create(
-                ledger,
-                command,
-                id,
-                grant,
-                (*link, now.plus_ms(*lifetime_ms)),
-            ));
+            let link = (*link, now.plus_ms(*lifetime_ms));
+            return create(ledger, command, id, (grant, certificate.clone()), link);
         }
         (_, None) => return Err(AccessReply::Forbidden("the session has ended".to_owned()).into()),
     };
+    let secrets_before = session.new_secrets;
     let reply = match change {
         PortalChange::Create { .. } => unchanged(ledger),
         PortalChange::Open(secret) if session.is_open => {
@@ -146,26 +139,14 @@ pub(super) fn apply(
                 .map(|it| &it.customer);
             require_own(&session, owner, "such license")?;
             count_new_secret(ledger, &mut session)?;
-            require_not_barred(ledger, license)?;
-            require_unrestricted(ledger, license)?;
-            require_room(ledger, &session.grant)?;
-            require(
-                ledger.catalog.key(key.as_str()).is_none(),
-                "the generated id is taken: try again",
-            )?;
-            let labels = LabelChange {
-                owner: LabelOwner::Key(key.clone()),
-                name: name.clone(),
-                metadata: None,
-            };
-            // Test keys are never billed, so only the seller gives them out.
-            let key = Item::Key {
-                id: key.clone(),
-                license: license.clone(),
-                environment: Environment::Live,
-                mac: Some(mac.clone()),
-            };
-            upsert::apply(ledger, command, &[key, ResourceItem::Labels(labels).into()])
+            portal_keys::create(
+                ledger,
+                command,
+                &session.grant,
+                license,
+                (key, mac),
+                name.clone(),
+            )?
         }
         PortalChange::RotateKey {
             key,
@@ -186,6 +167,9 @@ pub(super) fn apply(
         }
     };
     if !reply.is_refusal() {
+        if session.new_secrets > secrets_before {
+            count_today(ledger, &session.grant.customer, |day| &mut day.new_secrets);
+        }
         ledger.put_portal_session(id, session);
     }
     Ok(reply)
@@ -195,15 +179,24 @@ fn create(
     ledger: &mut AdminLayer,
     command: &AdminCommand,
     id: &Name,
-    grant: &PortalGrant,
+    (grant, certificate): (&PortalGrant, Option<Name>),
     (secret, expires): (PortalSecret, LedgerTime),
-) -> AdminReply {
+) -> Result<AdminReply, AdminReply> {
     if ledger.access.contains(&AccessKey::Portal(id.clone())) {
-        return unchanged(ledger);
+        return Ok(unchanged(ledger));
     }
     if ledger.catalog.customer(grant.customer.as_str()).is_none() {
-        return AdminReply::NotFound(format!("customer {}", grant.customer).into());
+        return Err(AdminReply::NotFound(
+            format!("customer {}", grant.customer).into(),
+        ));
     }
+    require(
+        today(ledger, &grant.customer).1.links < LINKS_PER_DAY_MAX,
+        &format!(
+            "this customer has had {LINKS_PER_DAY_MAX} links today: try again after midnight UTC"
+        ),
+    )?;
+    count_today(ledger, &grant.customer, |day| &mut day.links);
     make_room(ledger);
     // The return URL is left out, because it may carry the application's own state.
     let after =
@@ -222,18 +215,82 @@ fn create(
         secret,
         expires,
         new_secrets: 0,
+        certificate,
     };
     ledger.put_portal_session(id, session);
-    done(ledger, 1)
+    Ok(done(ledger, 1))
+}
+
+pub(super) fn end_all(
+    ledger: &mut AdminLayer,
+    command: &AdminCommand,
+    customer: &Name,
+) -> AdminReply {
+    if ledger.catalog.customer(customer.as_str()).is_none() {
+        return AdminReply::NotFound(format!("customer {customer}").into());
+    }
+    let now = ledger.time();
+    let is_ended = |it: &PortalSession| it.grant.customer == *customer && now < it.expires;
+    let ended = ledger.portal_sessions().filter(|(_, it)| is_ended(it));
+    let ended: Vec<_> = ended.map(|(key, it)| (key.clone(), it.clone())).collect();
+    let count = ended.len();
+    if count == 0 {
+        return unchanged(ledger);
+    }
+    for (key, session) in ended {
+        let session = PortalSession {
+            expires: now,
+            ..session
+        };
+        ledger
+            .access
+            .put(key, AccessRecord::Portal(Box::new(Tagged(session))));
+    }
+    let after = json!({ "customer": customer, "sessions": count });
+    audit(
+        ledger,
+        command,
+        Action::Revoke,
+        format!("portal_sessions/{customer}"),
+        after,
+    );
+    done(ledger, count)
+}
+
+/// What a customer has done today, and where that is stored. Nothing is counted below cluster version 5.
+fn today(ledger: &AdminLayer, customer: &Name) -> (AccessKey, PortalDay) {
+    let key = AccessKey::PortalDay(ledger.time().0 / DAY_MS, customer.clone());
+    match ledger.access.get(&key) {
+        Some(AccessRecord::PortalDay(day)) => (key, day.0),
+        _ => (key, PortalDay::default()),
+    }
+}
+
+fn count_today(ledger: &mut AdminLayer, customer: &Name, count: fn(&mut PortalDay) -> &mut u32) {
+    if ledger.cluster_version() < CLUSTER_VERSION_5 {
+        return;
+    }
+    let (key, mut day) = today(ledger, customer);
+    let count = count(&mut day);
+    *count = count.saturating_add(1);
+    ledger.access.put(key, AccessRecord::PortalDay(Tagged(day)));
+    let past = ledger
+        .access
+        .range(first_of_day(0)..first_of_day(ledger.time().0 / DAY_MS));
+    for key in Vec::from_iter(past.take(REMOVED_AT_ONCE).map(|(key, _)| key.clone())) {
+        ledger.access.remove(&key);
+    }
+}
+
+fn first_of_day(day: u64) -> AccessKey {
+    AccessKey::PortalDay(day, Name::least())
 }
 
 fn make_room(ledger: &mut AdminLayer) {
-    // Sessions come last in the table, and the other records are far fewer to count.
+    // The records before and after the sessions are fewer to count.
     let others = || {
-        ledger
-            .access
-            .range(..AccessKey::Portal(Name::least()))
-            .count()
+        let before = ledger.access.range(..AccessKey::Portal(Name::least()));
+        before.chain(ledger.access.range(first_of_day(0)..)).count()
     };
     let is_full = ledger
         .access
@@ -284,55 +341,13 @@ fn count_new_secret(ledger: &AdminLayer, session: &mut PortalSession) -> Result<
         ledger.portal_makes_secrets(),
         "new keys need the approval of the API's provider: contact them",
     )?;
+    require(
+        today(ledger, &session.grant.customer).1.new_secrets < NEW_SECRETS_PER_DAY_MAX,
+        "this account has created or rotated too many keys today: contact the API's provider",
+    )?;
     session.new_secrets = session.new_secrets.saturating_add(1);
     require(
         session.new_secrets <= NEW_SECRETS_MAX,
         "this session has created or rotated too many keys: open the portal again",
-    )
-}
-
-/// A new key must not undo the seller's suspension of another.
-fn require_not_barred(ledger: &AdminLayer, license: &Name) -> Result<(), AdminReply> {
-    let catalog = &ledger.catalog;
-    let status = catalog.license(license.as_str()).map(|it| it.status);
-    require(
-        status != Some(LicenseStatus::Cancelled),
-        "this license is cancelled",
-    )?;
-    let is_suspended =
-        |key: &Key| key.revoked_at.is_none() && catalog.key_details(key.id.as_str()).suspended;
-    require(
-        !catalog
-            .keys_of(license, None)
-            .take(KEYS_EVER_MAX)
-            .any(is_suspended),
-        SUSPENDED,
-    )
-}
-
-/// A new key is live and has no restrictions, so it must not give more than the seller's keys did.
-/// Revoked keys count too, because the customer can revoke them.
-fn require_unrestricted(ledger: &AdminLayer, license: &Name) -> Result<(), AdminReply> {
-    let keys = || ledger.catalog.keys_of(license, None).take(KEYS_EVER_MAX);
-    let live = || keys().filter(|key| key.environment == Environment::Live);
-    let is_unrestricted = |key: &Key| is_default(ledger.catalog.key_terms(key.id.as_str()));
-    let has_one = live().any(|key| key.revoked_at.is_none() && is_unrestricted(key));
-    let only_tests = keys().next().is_some() && live().next().is_none();
-    require(
-        has_one || (!only_tests && live().all(is_unrestricted)),
-        "the keys of this license are restricted: rotate one, or contact the API's provider",
-    )
-}
-
-fn require_room(ledger: &AdminLayer, grant: &PortalGrant) -> Result<(), AdminReply> {
-    let (keys, most) = (|| ledger.portal_keys(&grant.customer), grant.max_keys);
-    require(
-        keys().count() < KEYS_EVER_MAX,
-        "this account has had too many keys: rotate one, or contact the API's provider",
-    )?;
-    let in_use = keys().filter(|key| key.revoked_at.is_none()).count();
-    require(
-        u32::try_from(in_use).is_ok_and(|it| it < most),
-        &format!("this account may have at most {most} keys: revoke one first"),
     )
 }

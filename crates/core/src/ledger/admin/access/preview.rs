@@ -219,10 +219,13 @@ fn access(ledger: &AdminLayer, command: &AdminCommand, change: &AccessChange) ->
     match change {
         AccessChange::CreateToken(new) => {
             let token = tokens::plan(ledger, &command.principal, new)?;
-            let after = json!({
+            let mut after = json!({
                 "token_name": token.name, "role": token.role, "person": token.person,
                 "parent": token.parent, "lifetime_ms": new.lifetime_ms,
             });
+            if let Some(holder) = &token.holder {
+                after["holder"] = json!(holder);
+            }
             Ok(vec![entry(format!("token/{}", new.id), None, Some(after))])
         }
         AccessChange::SetPolicy(kinds) if *kinds != ledger.approval_policy() => {
@@ -237,6 +240,7 @@ fn access(ledger: &AdminLayer, command: &AdminCommand, change: &AccessChange) ->
         | AccessChange::RevokeToken { .. }
         | AccessChange::RevokeCertificate { .. }
         | AccessChange::AdoptEdges
+        | AccessChange::EndPortalSessions(_)
         | AccessChange::Portal(..)
         | AccessChange::NoteUse { .. }
         | AccessChange::NoteBackup { .. }

@@ -40,6 +40,8 @@ pub enum AccessKey {
     Revocation(Name),
     /// A session of the customer portal, by its id. Ids sort by the time of their creation.
     Portal(Name),
+    /// What a customer has done in the portal on a day, which is counted from 1970.
+    PortalDay(u64, Name),
 }
 
 /// A record of access control. Add new variants only at the end.
@@ -63,6 +65,17 @@ pub enum AccessRecord {
     Revocation(Tagged<Revocation>),
     /// See [`AccessKey::Portal`].
     Portal(Box<Tagged<PortalSession>>),
+    /// See [`AccessKey::PortalDay`].
+    PortalDay(Tagged<PortalDay>),
+}
+
+/// A customer's actions in one day that each left an entry in the audit log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortalDay {
+    /// The links that were created for it.
+    pub links: u32,
+    /// The keys that it has created or rotated.
+    pub new_secrets: u32,
 }
 
 /// A customer's visit to the portal.
@@ -80,6 +93,9 @@ pub struct PortalSession {
     pub expires: LedgerTime,
     /// How many keys it has created or rotated.
     pub new_secrets: u32,
+    /// The serial number of the certificate that created its link, from cluster version 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub certificate: Option<Name>,
 }
 
 /// The revocation of a certificate.
@@ -126,6 +142,9 @@ pub struct Token {
     /// cluster version 4.
     #[serde(default, skip_serializing_if = "is_default")]
     pub certificate: Option<Name>,
+    /// The person to whom it was handed, if that is not its creator.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub holder: Option<Name>,
 }
 
 impl Token {
@@ -175,6 +194,9 @@ pub struct ChangeRequest {
     pub bytes: u64,
     /// How it was decided.
     pub decision: Option<Decision>,
+    /// The holder of the token that made it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub holder: Option<Name>,
 }
 
 impl ChangeRequest {

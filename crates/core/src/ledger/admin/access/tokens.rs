@@ -65,6 +65,12 @@ impl AdminLayer {
         token.map_or(principal, |token| &token.person).clone()
     }
 
+    /// The person to whom the token behind a principal was handed.
+    #[must_use]
+    pub fn holder_of(&self, principal: &Name) -> Option<&Name> {
+        self.token_of(principal)?.holder.as_ref()
+    }
+
     fn put_token(&mut self, token: Token) {
         let key = AccessKey::Token(token.id.clone());
         let record = AccessRecord::Token(Box::new(Tagged(token)));
@@ -130,7 +136,16 @@ pub(super) fn plan(
         return Err(invalid("name", "one token too many", expected, help));
     }
     let (parent, expires) = (ledger.token_of(creator), now.plus_ms(new.lifetime_ms));
+    // A holder must not get rid of its name by creating another token.
+    let inherited = parent.and_then(|it| it.holder.as_ref());
+    if let (Some(inherited), Some(named)) = (inherited, &new.holder)
+        && inherited != named
+    {
+        let why = format!("a token that {inherited} holds may create tokens only for {inherited}");
+        return Err(AccessReply::Forbidden(why).into());
+    }
     Ok(Token {
+        holder: inherited.or(new.holder.as_ref()).cloned(),
         id: new.id.clone(),
         name: new.name.clone(),
         principal,
@@ -247,12 +262,16 @@ fn record(
 
 /// A token for the audit log, which leaves out the hash of its secret.
 fn view(token: &Token) -> Value {
-    json!({
+    let mut view = json!({
         "name": token.name,
         "role": token.role,
         "person": token.person,
         "parent": token.parent,
         "expires": token.expires.0,
         "revoked_at": token.revoked.map(|at| at.0),
-    })
+    });
+    if let Some(holder) = &token.holder {
+        view["holder"] = json!(holder);
+    }
+    view
 }

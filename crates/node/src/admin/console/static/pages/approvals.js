@@ -32,7 +32,7 @@ export function approvalsPage(refresh) {
     const changeTable = (changes, isWaiting, ifEmpty) => table(changes, (change) => change.id, [
       { title: 'Request', class: 'wide', cell: (change) => twoLines(change.reason, `Request ${change.id} · ${format.count(change.records, 'record')}`) },
       { title: 'Changes', cell: (change) => tags(change.kinds) },
-      { title: 'Requested by', cell: (change) => twoLines(change.person, time(change.created_ms)) },
+      { title: 'Requested by', cell: (change) => twoLines(requester(change), time(change.created_ms)) },
       isWaiting && { title: 'Expires', cell: (change) => time(change.expires_ms) },
       !isWaiting && { title: 'Status', cell: (change) => [statusBadge(change), change.decided_by && muted(` by ${change.decided_by}`)] },
       {
@@ -70,7 +70,7 @@ async function review(id, refresh) {
     return;
   }
   const isPending = change.status === 'pending';
-  const isOwn = change.person === me()?.person;
+  const isOwn = [me()?.person, me()?.holder].some((name) => name && [change.person, change.holder].includes(name));
   const mayWithdraw = change.author === me()?.principal && me()?.role !== 'viewer';
   const hasRole = change.approver_roles.includes(me()?.role ?? '');
   /** @type {(verb: 'approve' | 'reject', close: () => void) => () => void} */
@@ -89,7 +89,7 @@ async function review(id, refresh) {
   openDialog(`Change request ${id}`, (close) => [
     facts([
       ['Status', statusBadge(change)],
-      ['Requested by', `${change.person}, ${format.dateTime(change.created_ms)}`],
+      ['Requested by', `${requester(change)}, ${format.dateTime(change.created_ms)}`],
       ['Reason', change.reason],
       ['Decided by', change.decided_ms !== null && `${change.decided_by}, ${format.dateTime(change.decided_ms)}`],
       ['Their reason', change.decision_reason],
@@ -104,4 +104,8 @@ async function review(id, refresh) {
       isPending && (hasRole || mayWithdraw) && button(isOwn ? 'Withdraw' : 'Reject', decide('reject', close), { class: 'bad' }),
       isPending && hasRole && !isOwn && button('Approve', decide('approve', close), { class: 'primary' })),
   ], 'wide');
+}
+
+function requester({ holder, person }) {
+  return holder ? `${holder}, with a token from ${person}` : person;
 }

@@ -61,7 +61,7 @@ export function shell({ me, section, pending, isLive, redraw, signOut }, ...cont
       h('nav', { 'aria-label': 'Pages' }, links),
       h('p.live', { class: isLive ? 'good' : 'bad' }, isLive ? 'Updating live' : 'Not up to date'),
       h('div.user', {},
-        h('div', { title: me.principal }, h('div.strong', {}, me.person), h('div.muted.small', {}, `${label(me.role)} · ${me.method}`)),
+        h('div', { title: me.principal }, h('div.strong', {}, me.holder ?? me.person), h('div.muted.small', {}, `${label(me.role)} · ${me.method}`)),
         iconButton('theme', 'Switch between light and dark', () => {
           switchTheme();
           redraw();
