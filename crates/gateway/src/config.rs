@@ -5,7 +5,7 @@ use crate::auth::signature::SignaturePolicy;
 use crate::features::Features;
 use crate::guard::{
     AbuseGuard, CorsConfig, DecisionLogConfig, HeaderRules, MANY_NETWORKS_DEFAULT,
-    PenaltyBoxConfig, SettingError, TestKeys,
+    PenaltyBoxConfig, SettingError, SharedCaches, TestKeys,
 };
 use crate::proxy::UpstreamUrl;
 use serde::Deserialize;
@@ -67,6 +67,14 @@ pub struct HttpSettings {
     pub attribute_headers: BTreeMap<String, String>,
     /// The addresses and networks of your own proxies. See [`HeaderRules::trusted_proxies`].
     pub trusted_proxies: Option<Vec<String>>,
+    /// The header in which a CDN names the client's address. See [`HeaderRules::client_ip_header`].
+    pub client_ip_header: Option<String>,
+    /// The headers without which a request is refused. See [`HeaderRules::required_headers`].
+    #[serde(default)]
+    pub required_headers: Vec<String>,
+    /// Whether a shared cache may keep the answer to a request with a credential.
+    #[serde(default)]
+    pub shared_caches: SharedCaches,
     /// Whether to send `X-RateLimit-Limit`, `-Remaining` and `-Reset` as well.
     #[serde(default)]
     pub legacy_headers: bool,
@@ -289,6 +297,9 @@ impl HttpSettings {
             user_header: None,
             attribute_headers: BTreeMap::new(),
             trusted_proxies: None,
+            client_ip_header: None,
+            required_headers: Vec::new(),
+            shared_caches: SharedCaches::default(),
             legacy_headers: false,
             test_keys: TestKeys::default(),
             allow_license_checks: false,
@@ -316,6 +327,7 @@ impl HttpSettings {
             connections,
             idle_timeout: self.idle_timeout,
             drain_timeout: self.drain_timeout,
+            stays_open: false,
         }
     }
 
@@ -323,6 +335,8 @@ impl HttpSettings {
         let mut rules = HeaderRules::default()
             .legacy_headers(self.legacy_headers)
             .test_keys(self.test_keys)
+            .shared_caches(self.shared_caches)
+            .required_headers(&self.required_headers)?
             .forward_credential(self.forward_credential)
             .credential_sources(&self.credential_sources)?
             .cors_origins(&self.cors.origins)?;
@@ -337,6 +351,9 @@ impl HttpSettings {
         }
         for (attribute, name) in &self.attribute_headers {
             rules = rules.attribute_header(attribute, name)?;
+        }
+        if let Some(name) = &self.client_ip_header {
+            rules = rules.client_ip_header(name)?;
         }
         if let Some(networks) = &self.trusted_proxies {
             rules = rules.trusted_proxies(networks)?;

@@ -93,6 +93,8 @@ impl Gateway {
             let limits = ListenerLimits {
                 connections: 2 * pooled,
                 idle_timeout: proxy.idle_timeout,
+                // Whoever has a load balancer in front gives it time to notice.
+                stays_open: config.http.drain_delay.is_zero(),
                 ..limits
             };
             let layer = TollgateLayer::new(edge.clone()).with_rules(rules.clone());
@@ -151,7 +153,8 @@ impl Gateway {
     /// Serves until `stop` completes, then shuts down gracefully.
     ///
     /// The health checks fail first. After `drain_delay` the ports close, and running requests get
-    /// `drain_timeout` to finish. Close the edge afterwards, so that their usage is reported.
+    /// `drain_timeout` to finish. Without a `drain_delay`, the proxy serves new connections until they
+    /// have finished. Close the edge afterwards, so that their usage is reported.
     pub async fn serve(self, stop: impl Future<Output = ()>) {
         let (close, closing) = watch::channel(());
         let (state, delay) = (self.state.clone(), self.drain_delay);
@@ -187,14 +190,24 @@ impl Gateway {
                 let _ = closing.changed().await;
             }
         };
+        // Envoy and the middlewares still have to say how their running requests end.
+        let (state, drain_timeout, ports_close) =
+            (self.state.clone(), self.drain_timeout, closed.clone());
+        let settled = move || {
+            let (state, closed) = (state.clone(), ports_close());
+            async move {
+                closed.await;
+                state.settlements.await_all(drain_timeout).await;
+            }
+        };
         #[cfg(feature = "envoy")]
         let state = self.state.clone();
-        let http = self.http.serve(api::service(self.state), closed());
+        let http = self.http.serve(api::service(self.state), settled());
         Box::pin(async move {
             let grpc = async {
                 #[cfg(feature = "envoy")]
                 if let Some(listener) = self.grpc {
-                    crate::envoy::serve(state, listener, self.drain_timeout, closed()).await;
+                    crate::envoy::serve(state, listener, settled()).await;
                 }
             };
             let proxy = async {

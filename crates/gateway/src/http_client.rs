@@ -5,6 +5,7 @@ use hyper_rustls::HttpsConnectorBuilder;
 use hyper_rustls::builderstates::WantsProtocols1;
 use hyper_util::client::legacy::Builder;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::GaiResolver;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -15,15 +16,20 @@ use std::time::Duration;
 
 /// How long an idle connection is kept. Node.js and uvicorn close theirs after 5 s, and a request
 /// sent at that moment would fail.
-const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+pub(crate) const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long connecting may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection may be quiet before TCP probes whether the server is still there.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
 /// Opens TCP connections for `http` and `https` URLs.
 pub(crate) fn tcp() -> HttpConnector {
-    let mut tcp = HttpConnector::new();
+    tcp_to(GaiResolver::new())
+}
+
+/// The same, to the addresses that `resolver` names.
+pub(crate) fn tcp_to<R>(resolver: R) -> HttpConnector<R> {
+    let mut tcp = HttpConnector::new_with_resolver(resolver);
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_keepalive(Some(KEEPALIVE));

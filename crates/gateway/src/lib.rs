@@ -58,8 +58,12 @@ pub use config::{
 };
 pub use gateway::{Gateway, GatewayError};
 pub use guard::{
-    CorsConfig, DecisionLogConfig, HeaderRules, PenaltyBoxConfig, SettingError, TestKeys,
+    CorsConfig, DecisionLogConfig, HeaderRules, PenaltyBoxConfig, SettingError, SharedCaches,
+    TestKeys,
 };
 pub use layer::{Attributes, Caller, EndUser, GuardedBody, Permit, Tollgate, TollgateLayer};
 pub use open_files::raise_open_file_limit;
 pub use proxy::UpstreamUrl;
+#[cfg(fuzzing)]
+#[doc(hidden)]
+pub use proxy::fuzzing;

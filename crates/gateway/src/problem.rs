@@ -21,6 +21,17 @@ pub(crate) fn body_too_long(limit: usize) -> Problem {
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, kind, "Body too long", detail)
 }
 
+pub(crate) fn head_too_large() -> Problem {
+    let detail = "A request may have 100 headers, which may take 64 KiB together with its URL.";
+    let (kind, title) = ("/problems/head-too-large", "URL or headers too large");
+    Problem::new(
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+        kind,
+        title,
+        detail,
+    )
+}
+
 pub(crate) fn media_type(found: Option<&HeaderValue>) -> Problem {
     let found = match found.map(HeaderValue::to_str) {
         None => "missing".to_owned(),
@@ -113,6 +124,14 @@ fn try_again(kind: &'static str, title: &'static str, detail: String) -> Problem
 pub(crate) fn busy(limit: usize, what: &str) -> Problem {
     let detail =
         format!("This edge is already handling {limit} {what}. Retry soon, or use another edge.");
+    try_again("/problems/busy", "Busy", detail)
+}
+
+/// A 503 for a caller that holds this much of something that all callers share, and gets no more.
+pub(crate) fn no_room(held: usize, what: &str) -> Problem {
+    let detail = format!(
+        "The server has no room for this request beside your other {held} {what}. It was not counted. Try again shortly."
+    );
     try_again("/problems/busy", "Busy", detail)
 }
 

@@ -14,12 +14,16 @@
 
 mod listener;
 pub mod metrics;
+mod occupants;
 mod problem;
 mod protocol;
 mod repoll;
 mod socket;
+mod stream_task;
 
 pub use listener::{AcceptedConnection, Listener, ListenerLimits, LocalAddr, Slots};
+pub use occupants::{Busy, Presence};
 pub use problem::Problem;
 pub use protocol::HttpProtocol;
 pub use socket::Socket;
+pub use stream_task::StreamReset;

@@ -1,5 +1,6 @@
 //! The accept loop that every HTTP listener runs, with its connection limit and graceful shutdown.
 
+use crate::occupants::Occupants;
 use crate::protocol::HttpProtocol;
 use crate::socket::Socket;
 use axum::body::Body;
@@ -12,32 +13,43 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tower::{Service, ServiceExt};
 
 /// Connections that may wait to be accepted. The kernel caps this at `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
 /// Concurrent streams on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 1024;
-/// The size of a request's headers. Gateways pass on all of a client's headers, cookies included.
-const HEAD_BYTES_MAX: u32 = 64 * 1024;
+/// The size and the number of a request's headers. A gateway passes on all of a client's, and adds its own.
+const HEAD_BYTES_MAX: u32 = 256 * 1024;
+const HEADERS_MAX: usize = 200;
 /// How often a quiet HTTP/2 connection is pinged. It stays open while its peer answers.
 const PING_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a peer may take to answer a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause after `accept` fails, so that a lack of descriptors does not make the loop spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How often a full listener looks for idle connections, and a stopping one for busy ones.
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+/// How long the port of a listener that [stays open](ListenerLimits::stays_open) is closed before it stops.
+const CLOSED_MAX: Duration = Duration::from_secs(1);
+/// The shortest time between two warnings that a listener is full.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How a listener treats its connections.
 #[derive(Clone, Copy, Debug)]
 pub struct ListenerLimits {
-    /// Open connections. Further ones wait in the backlog.
+    /// Open connections. Further ones wait in the backlog until an idle one has given way.
     pub connections: usize,
     /// How long a peer may take to send a request's headers, or go without reading a response.
     pub idle_timeout: Duration,
     /// How long running requests may continue after the stop. With zero, they are cut off at once.
     pub drain_timeout: Duration,
+    /// True if new connections are served while those from before the stop finish, because no other
+    /// server would take them.
+    pub stays_open: bool,
 }
 
 /// Counts the open connections of a listener.
@@ -84,17 +96,7 @@ impl Listener {
     /// # Errors
     /// Returns the system's error if the address cannot be bound.
     pub fn bind(address: SocketAddr, limits: ListenerLimits) -> io::Result<Self> {
-        let socket = match address {
-            SocketAddr::V4(_) => TcpSocket::new_v4()?,
-            SocketAddr::V6(_) => TcpSocket::new_v6()?,
-        };
-        // On Windows this option would let a second process listen on the same port.
-        socket.set_reuseaddr(!cfg!(windows))?;
-        // Accepted sockets inherit both options.
-        socket.set_nodelay(true)?;
-        socket.set_keepalive(true)?;
-        socket.bind(address)?;
-        let tcp = socket.listen(BACKLOG)?;
+        let tcp = listen(address)?;
         let total = u32::try_from(limits.connections.max(1)).map_err(io::Error::other)?;
         let free = Arc::new(Semaphore::new(total as usize));
         Ok(Self {
@@ -123,6 +125,7 @@ impl Listener {
         HttpProtocol {
             head_timeout: self.limits.idle_timeout,
             head_bytes_max: Some(HEAD_BYTES_MAX),
+            headers_max: Some(HEADERS_MAX),
             streams_max: STREAMS_MAX,
             ping_interval: PING_INTERVAL,
             ping_timeout: PING_TIMEOUT,
@@ -147,13 +150,16 @@ impl Listener {
                                mut stopping,
                            }| {
             let local = LocalAddr(socket.local_addr().unwrap_or(bound));
-            let service = service
-                .clone()
-                .map_request(move |mut request: Request<Body>| {
-                    request.extensions_mut().insert(ConnectInfo(peer));
-                    request.extensions_mut().insert(local);
-                    request
-                });
+            let (service, presence) = (service.clone(), socket.presence().clone());
+            let service = tower::service_fn(move |mut request: Request<Body>| {
+                request.extensions_mut().insert(ConnectInfo(peer));
+                request.extensions_mut().insert(local);
+                let (busy, answering) = (presence.busy(), service.clone().oneshot(request));
+                async move {
+                    let _busy = busy;
+                    answering.await
+                }
+            });
             protocol.serve(socket, service, async move {
                 let _ = stopping.changed().await;
             })
@@ -168,55 +174,167 @@ impl Listener {
     /// handshake, and then call [`HttpProtocol::serve`].
     pub async fn run<F>(
         self,
-        mut handle: impl FnMut(AcceptedConnection) -> F,
+        handle: impl FnMut(AcceptedConnection) -> F,
         stop: impl Future<Output = ()>,
     ) where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (stop_connections, stopping) = watch::channel(());
-        let mut connections = JoinSet::new();
-        let mut stop = pin!(stop);
-        loop {
-            let accepted = tokio::select! {
-                accepted = self.accept() => accepted,
-                () = &mut stop => break,
-            };
-            while connections.try_join_next().is_some() {}
-            match accepted {
-                Ok((stream, peer, slot)) => {
-                    connections.spawn(handle(AcceptedConnection {
-                        socket: Socket::new(stream, slot, self.limits.idle_timeout),
-                        peer,
-                        stopping: stopping.clone(),
-                    }));
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
-        drop((self.tcp, stop_connections));
-        let drained = self.slots.free.acquire_many(self.slots.total);
-        let timeout = self.limits.drain_timeout;
-        if !timeout.is_zero() && tokio::time::timeout(timeout, drained).await.is_err() {
+        let mut serving = Serving {
+            handle,
+            address: self.address,
+            limits: self.limits,
+            slots: self.slots,
+            tasks: JoinSet::new(),
+            occupants: Occupants::default(),
+            stop_connections: watch::Sender::new(()),
+            waiting: None,
+            warned_at: None,
+        };
+        serving.accept_until(&self.tcp, stop).await;
+        let deadline = Instant::now() + self.limits.drain_timeout;
+        let left = match self.limits.stays_open {
+            true => serving.drain_while_open(self.tcp, deadline).await,
+            false => serving.drain(self.tcp, deadline).await,
+        };
+        if left > 0 && !self.limits.drain_timeout.is_zero() {
             tracing::warn!(
                 address = %self.address,
-                connections = self.slots.in_use(),
+                connections = left,
                 "closing connections that are still busy after the drain timeout"
             );
         }
-        connections.shutdown().await;
+        serving.tasks.shutdown().await;
+    }
+}
+
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    // On Windows this option would let a second process listen on the same port.
+    socket.set_reuseaddr(!cfg!(windows))?;
+    // Accepted sockets inherit both options.
+    socket.set_nodelay(true)?;
+    socket.set_keepalive(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+/// A listener at work.
+struct Serving<H> {
+    handle: H,
+    address: SocketAddr,
+    limits: ListenerLimits,
+    slots: Slots,
+    tasks: JoinSet<()>,
+    /// The connections that have not been told to stop.
+    occupants: Occupants,
+    stop_connections: watch::Sender<()>,
+    /// A connection that was accepted and has no slot yet.
+    waiting: Option<(TcpStream, SocketAddr)>,
+    warned_at: Option<Instant>,
+}
+
+impl<H: FnMut(AcceptedConnection) -> F, F: Future<Output = ()> + Send + 'static> Serving<H> {
+    async fn accept_until(&mut self, tcp: &TcpListener, stop: impl Future<Output = ()>) {
+        let mut stop = pin!(stop);
+        loop {
+            tokio::select! {
+                () = self.accept(tcp) => {}
+                () = &mut stop => return,
+            }
+        }
     }
 
-    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-        // Wait for a free slot without keeping it, so that `in_use` counts only real connections.
-        // Nothing else takes slots while this loop runs.
-        drop(self.slots.free.acquire().await);
-        let (stream, peer) = self.tcp.accept().await?;
-        let slot = self.slots.free.clone().try_acquire_owned();
-        Ok((stream, peer, slot.map_err(io::Error::other)?))
+    async fn accept(&mut self, tcp: &TcpListener) {
+        if self.waiting.is_none() {
+            match tcp.accept().await {
+                Ok(accepted) => self.waiting = Some(accepted),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection");
+                    return sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+        let slot = timeout(LOOK_INTERVAL, self.slots.free.clone().acquire_owned()).await;
+        let Ok(Ok(slot)) = slot else {
+            return self.make_room();
+        };
+        while self.tasks.try_join_next().is_some() {}
+        if let Some((stream, peer)) = self.waiting.take() {
+            let socket = Socket::new(stream, slot, self.limits.idle_timeout);
+            let (presence, stopping) =
+                (socket.presence().clone(), self.stop_connections.subscribe());
+            let task = self.tasks.spawn((self.handle)(AcceptedConnection {
+                socket,
+                peer,
+                stopping,
+            }));
+            self.occupants.add(peer.ip(), &presence, task);
+        }
     }
+
+    fn make_room(&mut self) {
+        let closed = self
+            .occupants
+            .make_room(self.limits.connections.div_ceil(8));
+        if let Some((connections, busiest)) = closed
+            && self
+                .warned_at
+                .is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+        {
+            self.warned_at = Some(Instant::now());
+            tracing::warn!(
+                address = %self.address, connections, %busiest,
+                "the listener is full, so it closes idle connections of the addresses that have the most"
+            );
+        }
+    }
+
+    /// Tells the present connections to close after their running requests, and returns them.
+    fn stop_present(&mut self) -> Occupants {
+        self.stop_connections = watch::Sender::new(());
+        std::mem::take(&mut self.occupants)
+    }
+
+    /// Closes the port, and waits for the connections. Returns how many are left at the deadline.
+    async fn drain(&mut self, tcp: TcpListener, deadline: Instant) -> usize {
+        drop((tcp, self.waiting.take()));
+        closed(&mut self.stop_present(), deadline).await
+    }
+
+    /// Serves new connections until the present ones have closed, and closes the port only then. If one of
+    /// the new ones turns out to take long too, the port is opened again.
+    async fn drain_while_open(&mut self, mut tcp: TcpListener, deadline: Instant) -> usize {
+        let mut earlier = self.stop_present();
+        loop {
+            self.accept_until(&tcp, async {
+                closed(&mut earlier, deadline).await;
+            })
+            .await;
+            let cut_off = earlier.count();
+            earlier.close_all();
+            drop((tcp, self.waiting.take()));
+            earlier = self.stop_present();
+            let soon = Instant::now() + CLOSED_MAX.min(self.limits.drain_timeout);
+            let left = closed(&mut earlier, soon).await;
+            if left == 0 || Instant::now() >= deadline {
+                return cut_off + left;
+            }
+            tcp = match listen(self.address) {
+                Ok(tcp) => tcp,
+                // Another process has taken over.
+                Err(_) => return closed(&mut earlier, deadline).await,
+            };
+        }
+    }
+}
+
+/// Waits until these connections have closed, and returns how many are left at the deadline.
+async fn closed(occupants: &mut Occupants, deadline: Instant) -> usize {
+    while occupants.count() > 0 && timeout_at(deadline, sleep(LOOK_INTERVAL)).await.is_ok() {}
+    occupants.count()
 }
 
 #[cfg(test)]
@@ -243,6 +361,7 @@ mod tests {
             connections: 1,
             idle_timeout: IDLE,
             drain_timeout: Duration::from_secs(1),
+            stays_open: false,
         };
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), limits).unwrap();
         let (address, slots) = (listener.address(), listener.slots());

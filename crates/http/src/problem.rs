@@ -80,6 +80,12 @@ impl Problem {
         StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::BAD_REQUEST)
     }
 
+    /// The `type` member.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        self.0.kind
+    }
+
     /// The explanation for people.
     #[must_use]
     pub fn detail(&self) -> &str {

@@ -1,10 +1,11 @@
 //! Serves HTTP/1.1 or HTTP/2, whichever the peer speaks, on one connection.
 
 use crate::repoll::repolling;
+use crate::stream_task::StreamExecutor;
 use axum::body::Body;
 use http::{Request, Response};
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use std::convert::Infallible;
 use std::pin::pin;
@@ -13,6 +14,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tollgate_wire::first_bytes::FirstBytes;
 use tower::{Service, ServiceExt};
 
+/// How much of one upload is buffered in HTTP/2. The connection's window has that much for each of its
+/// streams, so an upload that nobody reads does not hold up the others.
+const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+
 /// The HTTP limits and timeouts of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpProtocol {
@@ -20,6 +25,8 @@ pub struct HttpProtocol {
     pub head_timeout: Duration,
     /// The maximum size of a request's headers. `None` keeps hyper's defaults.
     pub head_bytes_max: Option<u32>,
+    /// The most headers of an HTTP/1.1 request. `None` keeps hyper's 100.
+    pub headers_max: Option<usize>,
     /// The maximum number of concurrent streams on an HTTP/2 connection.
     pub streams_max: u32,
     /// How often a quiet HTTP/2 connection is pinged.
@@ -62,8 +69,8 @@ impl HttpProtocol {
         }
     }
 
-    fn builder(self) -> auto::Builder<TokioExecutor> {
-        let mut builder = auto::Builder::new(TokioExecutor::new());
+    fn builder(self) -> auto::Builder<StreamExecutor> {
+        let mut builder = auto::Builder::new(StreamExecutor);
         builder
             .http1()
             .timer(TokioTimer::new())
@@ -72,8 +79,13 @@ impl HttpProtocol {
             .http2()
             .timer(TokioTimer::new())
             .max_concurrent_streams(self.streams_max)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(self.streams_max.saturating_mul(STREAM_WINDOW_BYTES))
             .keep_alive_interval(self.ping_interval)
             .keep_alive_timeout(self.ping_timeout);
+        if let Some(headers) = self.headers_max {
+            builder.http1().max_headers(headers);
+        }
         if let Some(bytes) = self.head_bytes_max {
             builder.http1().max_buf_size(bytes as usize);
             builder.http2().max_header_list_size(bytes);

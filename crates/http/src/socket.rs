@@ -1,5 +1,6 @@
 //! An accepted connection, which counts against its listener's limit until the socket closes.
 
+use crate::occupants::Presence;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -17,6 +18,7 @@ pub struct Socket {
     write_timeout: Duration,
     /// Runs while a write is blocked.
     stalled: Option<Pin<Box<Sleep>>>,
+    presence: Presence,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -30,8 +32,15 @@ impl Socket {
             stream,
             write_timeout,
             stalled: None,
+            presence: Presence::default(),
             _slot: slot,
         }
+    }
+
+    /// What marks this connection as busy. A full listener closes connections that are not.
+    #[must_use]
+    pub fn presence(&self) -> &Presence {
+        &self.presence
     }
 
     pub(crate) fn local_addr(&self) -> io::Result<std::net::SocketAddr> {

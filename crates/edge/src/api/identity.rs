@@ -3,6 +3,7 @@
 use super::Reason;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tollgate_core::model::account::Name;
 use tollgate_core::model::identity::{IdentityDigest, Lookup};
 
@@ -19,6 +20,8 @@ struct IdentityParts {
     lookup: Result<Lookup, Rejection>,
     user: Option<Box<str>>,
     scopes: Option<BTreeSet<Box<str>>>,
+    /// When the credential expires, as the time since 1970.
+    expiry: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
@@ -78,6 +81,18 @@ impl Identity {
         self
     }
 
+    /// Sets when the credential expires, as the time since 1970. The edge only passes this on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_expiry(mut self, expiry: Duration) -> Self {
+        Arc::make_mut(&mut self.0).expiry = Some(expiry);
+        self
+    }
+
+    pub(crate) fn expiry(&self) -> Option<Duration> {
+        self.0.expiry
+    }
+
     /// The end user, if the credential named one.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
@@ -126,6 +141,7 @@ impl Identity {
             lookup,
             user: None,
             scopes: None,
+            expiry: None,
         }))
     }
 }

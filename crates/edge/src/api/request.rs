@@ -199,7 +199,9 @@ impl<'a> Request<'a> {
     }
 
     /// True if the request has neither a credential nor an identity.
-    pub(crate) fn is_anonymous(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_anonymous(&self) -> bool {
         self.credential.is_empty() && self.identity.is_none()
     }
 

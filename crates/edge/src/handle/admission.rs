@@ -2,11 +2,15 @@
 
 use super::{Decision, Edge};
 use crate::api::{Identity, Reason, Request};
+use crate::cache::seats::SeatStatus;
 use crate::cache::{Attempt, Operation};
+use crate::principal::Caller;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tollgate_core::model::routes::Route;
 use tollgate_core::model::tariff::Denied;
+use tollgate_core::protocol::seats::SeatIntent;
 
 /// The caller and the route of an allowed request. Keep it while a long request runs, and pass it to
 /// [`Edge::refusal_of`] from time to time.
@@ -19,6 +23,7 @@ pub struct Admission {
     source: Option<IpAddr>,
     user: Option<Box<str>>,
     attributes: Vec<(Box<str>, Box<str>)>,
+    has_seat: bool,
 }
 
 impl Admission {
@@ -31,11 +36,21 @@ impl Admission {
             identity: request.identity().cloned(),
             route: decision.route.clone(),
             source: request.source,
+            has_seat: decision
+                .seat
+                .is_some_and(|it| it.status == SeatStatus::Held),
             user: request.user.map(Box::from),
             attributes: attributes
                 .map(|&(name, value)| (name.into(), value.into()))
                 .collect(),
         })
+    }
+
+    /// When the request's access token expires, as the time since 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expiry(&self) -> Option<Duration> {
+        self.identity.as_ref()?.expiry()
     }
 
     /// Calls `with` on a request that has the same caller and counts in the same accounts.
@@ -55,7 +70,7 @@ impl Admission {
 }
 
 impl Edge {
-    /// Why a running request must end: its caller is no longer accepted, or has lost the right to its
+    /// Why a running request must end: its caller is no longer accepted, or has lost its seat or the right to its
     /// route. This neither waits nor charges anything.
     ///
     /// It returns `None` while the edge does not know, such as during an outage of the cluster.
@@ -80,6 +95,9 @@ impl Edge {
                 return (!decision.is_allowed()).then(|| decision.reason());
             };
             principal.note_use();
+            if admission.has_seat && self.has_lost_seat(request, &principal.caller) {
+                return Some(Reason::SeatLimit);
+            }
             let tariff = &principal.limits.plan().tariff;
             let permitted = tariff.permit(admission.route.as_deref(), &request.needs());
             permitted.err().map(|denied| match denied {
@@ -87,5 +105,21 @@ impl Edge {
                 _ => Reason::InsufficientScope,
             })
         })
+    }
+
+    /// Looking counts as a use, so a floating seat is renewed for as long as its request runs.
+    fn has_lost_seat(&self, request: &Request<'_>, caller: &Caller) -> bool {
+        if caller.plan.seats.is_none() {
+            return false;
+        }
+        let hash = self.cache.seat_hash(caller, request.user);
+        let seat = self.cache.seats.get(self.clock.of_checks(), hash, true);
+        if seat.is_none() {
+            // If the driver is busy, the next look asks again.
+            let _ =
+                self.driver
+                    .try_send(self.seat_request(request, caller, SeatIntent::Look, None));
+        }
+        seat.is_some_and(|it| it.status != SeatStatus::Held)
     }
 }

@@ -33,6 +33,8 @@ pub(super) struct Unsettled {
     pub(super) real: Option<Charge>,
     /// What was counted while the request ran, by meter. See `interim.rs`.
     pub(super) counted: BTreeMap<Name, Units>,
+    /// See [`InFlight::awaits_reserved_units`].
+    pub(super) awaits_reserved: bool,
 }
 
 impl Edge {
@@ -62,6 +64,7 @@ impl Call<'_> {
                     reservation,
                     counted: BTreeMap::new(),
                     real: None,
+                    awaits_reserved: false,
                 });
                 (edge.cache.reservations.take_permits(reservation), unsettled)
             }

@@ -103,7 +103,7 @@ impl InFlight {
     ///
     /// Returns why the request must end, if it must. That is `quota_exceeded` if a quota on its bytes
     /// or time is used up, and `unavailable` if such a quota fails closed and has no units in an outage.
-    /// Units that are only reserved at this edge are not used up.
+    /// Units that are only reserved at this edge are not used up, because they may come back.
     pub fn advance(&mut self, interim: Interim, settles: bool) -> Option<Reason> {
         let Interim {
             reservation,
@@ -118,6 +118,7 @@ impl InFlight {
         let unsettled = unsettled.filter(|unsettled| unsettled.reservation == reservation)?;
         let plan = principal.limits.plan();
         let is_outage = !cache.is_ready(now) || cache.is_silent(principal.caller.slot());
+        unsettled.awaits_reserved = false;
         let advanced = cache.reservations.with(reservation, |held| {
             let mut refusal = None;
             held.claim(&wanted);
@@ -135,6 +136,8 @@ impl InFlight {
                 } else if !is_reserved && is_outage {
                     refusal = refusal.or(needs_more.then_some(Reason::Unavailable));
                 } else {
+                    unsettled.awaits_reserved |=
+                        needs_more && is_reserved && principal.limits.is_spent(at, now, lacking);
                     // The units may still come. Usage without a lease would not lower the quota.
                     let covered = wanted.cost(short).saturating_sub(lacking);
                     due = due.map(|meter, cost| match meter == short {
@@ -152,6 +155,14 @@ impl InFlight {
             refusal
         });
         advanced.flatten()
+    }
+
+    /// True if the last [`InFlight::advance`] found nothing left but what other requests have reserved. The
+    /// request should pause, since both would otherwise use the same units.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_reserved_units(&self) -> bool {
+        self.unsettled.as_ref().is_some_and(|it| it.awaits_reserved)
     }
 }
 

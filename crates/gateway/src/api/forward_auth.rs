@@ -1,20 +1,23 @@
 //! `/v1/auth` and `/v1/auth/nginx`: a gateway sends a request's headers and acts on the status.
 //!
-//! A recipe asks for more with the options `rewrite` and `preflight` in the query. They only shape the
-//! answer and never allow a request, because Caddy can be set up to append the client's query.
+//! A recipe asks for more with the options `rewrite`, `preflight` and `failover` in the query, and a
+//! middleware with `settles`. They never allow a request, because Caddy can be set up to append the client's query.
 
 use super::{AppState, is_method};
 use crate::auth::signature::RequestTransport;
+use crate::guard::header_names::hyphenated;
 use crate::guard::{
-    AdapterReply, CredentialRemoval, DEFAULT_CREDENTIAL_HEADERS, HeaderRules, cors,
+    AdapterReply, CredentialRemoval, DEFAULT_CREDENTIAL_HEADERS, HeaderRules, RunningRequest, cors,
     encode_invalid_utf8, identity,
 };
+use crate::layer::grpc_refusal;
 use crate::problem::{Problem, cut};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use std::borrow::Cow;
+use tollgate_core::model::routes::{ChargeOn, Route};
 use tollgate_edge::Checks;
 
 /// Carries the true status to nginx, which turns anything but 2xx, 401 and 403 into a 500.
@@ -28,6 +31,14 @@ const ALLOWED: HeaderName = HeaderName::from_static("tollgate-allowed");
 const CHANGED: HeaderName = HeaderName::from_static("tollgate-changed");
 /// Carries the path and the query without the credential, if that was in the query.
 const TARGET: HeaderName = HeaderName::from_static("tollgate-target");
+/// Carries the parameters that were taken out of the query, for a redirect to the same API.
+const PARAMETERS: HeaderName = HeaderName::from_static("tollgate-parameters");
+/// Carries the scheme that a trusted load balancer has named.
+const PROTO: HeaderName = HeaderName::from_static("tollgate-proto");
+/// Says that the API's response is to be kept out of shared caches.
+const PRIVATE: HeaderName = HeaderName::from_static("tollgate-private");
+/// Carries what a middleware passes to `/v1/auth/finish`.
+const TICKET: HeaderName = HeaderName::from_static("tollgate-ticket");
 
 /// One of the two forward auth endpoints.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,7 +70,8 @@ impl ForwardAuthEndpoint {
         };
         let (rules, query) = (&state.rules, request.uri.query().unwrap_or_default());
         let has_option = |option| query.split('&').any(|found| found == option);
-        let reply = match self.validate(rules, headers) {
+        let source = state.source(&request);
+        let (reply, held) = match self.validate(rules, headers) {
             Ok(target) => {
                 let target = target.as_ref().map(|(method, path)| (*method, &**path));
                 let preflight = target.and_then(|(method, _)| rules.preflight(method, headers));
@@ -68,30 +80,44 @@ impl ForwardAuthEndpoint {
                     answer.insert(STATUS, StatusCode::NO_CONTENT.as_u16().into());
                     return (StatusCode::FORBIDDEN, answer).into_response();
                 }
+                let is_free_on_failure: fn(&Route) -> bool = |it| it.charge_on == ChargeOn::Success;
+                let holds = has_option("settles").then_some(is_free_on_failure);
                 state
-                    .authorize(headers, target, state.source(&request), transport)
+                    .authorize(headers, target, source, transport, holds)
                     .await
             }
-            Err(problem) => AdapterReply::Refuse(problem),
+            Err(problem) => (state.refuse(headers, None, source, problem), None),
         };
         let mut response = match reply {
             AdapterReply::Allow {
                 mut upstream,
                 client,
                 removal,
+                is_private,
             } => {
                 if has_option("rewrite") {
                     add_rewrites(&mut upstream, rules, headers, removal);
                 }
                 upstream.extend(client);
+                upstream.extend(is_private.then(|| (PRIVATE, HeaderValue::from_static("true"))));
+                let ticket = held.map(|held| state.settlements.expect(RunningRequest::new(held)));
+                upstream
+                    .extend(ticket.and_then(|it| Some((TICKET, HeaderValue::try_from(it).ok()?))));
                 upstream.insert(ALLOWED, HeaderValue::from_static("true"));
                 upstream.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
                 let mut response = Response::new(Body::empty());
                 *response.headers_mut() = upstream;
                 response
             }
-            AdapterReply::Refuse(problem) if self == Self::Nginx => for_nginx(problem),
-            AdapterReply::Refuse(problem) => problem.into_response(),
+            AdapterReply::Refuse(problem) if self == Self::Nginx => {
+                // nginx has no health checks, but it asks the next edge after a 503.
+                let is_unready = || state.edge.edge().is_some_and(|edge| !edge.can_admit());
+                let is_passed_on = has_option("failover")
+                    && problem.status() == StatusCode::SERVICE_UNAVAILABLE
+                    && is_unready();
+                for_nginx(problem, is_passed_on)
+            }
+            AdapterReply::Refuse(problem) => grpc_refusal(problem, headers).map(Body::from),
         };
         cors::add(response.headers_mut(), &rules.cors_headers(headers));
         response
@@ -102,7 +128,7 @@ impl ForwardAuthEndpoint {
     ///
     /// Each endpoint reads only the pair of headers that its gateways overwrite. A client could send
     /// the other pair.
-    fn validate<'h>(
+    pub(super) fn validate<'h>(
         self,
         rules: &HeaderRules,
         headers: &'h HeaderMap,
@@ -126,8 +152,9 @@ impl ForwardAuthEndpoint {
         // refused. No recipe knows the user and attribute headers, and nginx removes only by name.
         let is_forged = |name: &&HeaderName| {
             let stays = self == Self::Nginx
-                && identity::is_reserved(name.as_str())
-                && !identity::REPLACED_BY_NGINX.contains(name);
+                && (imitates_forwarded(name)
+                    || (identity::is_reserved(name.as_str())
+                        && !identity::REPLACED_BY_NGINX.contains(name)));
             stays || rules.is_other_spelling(name)
         };
         if let Some(name) = headers.keys().find(is_forged) {
@@ -139,6 +166,11 @@ impl ForwardAuthEndpoint {
         let method = found_method.and_then(|method| method.to_str().ok());
         Ok(method.zip(found_uri.map(|uri| encode_invalid_utf8(uri.as_bytes()))))
     }
+}
+
+/// True for a name such as `X_Forwarded_For`, which some servers read in place of the gateway's own header.
+fn imitates_forwarded(name: &HeaderName) -> bool {
+    name.as_str().contains('_') && hyphenated(name).take(12).eq(*b"x-forwarded-")
 }
 
 /// Tells a gateway what the request is without its credential.
@@ -168,7 +200,15 @@ fn add_rewrites(
         .map(|(name, _)| name.as_str())
         .collect();
     let changed = (!changed.is_empty()).then(|| changed.join(" "));
-    for (name, value) in [(CHANGED, changed), (TARGET, removal.target)] {
+    let scheme = rules
+        .gateways_peer(request)
+        .and_then(|peer| rules.claimed_scheme(peer, request));
+    answer.extend(scheme.map(|scheme| (PROTO, scheme)));
+    for (name, value) in [
+        (CHANGED, changed),
+        (TARGET, removal.target),
+        (PARAMETERS, removal.parameters),
+    ] {
         if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
             answer.insert(name, value);
         }
@@ -192,7 +232,7 @@ fn only<'h>(
 /// Moves the status and the body of a refusal into headers, from which the recipe restores them.
 ///
 /// The response has no body, because nginx reuses its connection only after a response without one.
-fn for_nginx(problem: Problem) -> Response<Body> {
+fn for_nginx(problem: Problem, keeps_status: bool) -> Response<Body> {
     let (mut head, document) = problem.into_http().into_parts();
     head.headers.insert(STATUS, head.status.as_u16().into());
     head.headers.remove(header::CONTENT_TYPE);
@@ -200,7 +240,7 @@ fn for_nginx(problem: Problem) -> Response<Body> {
     if let Ok(document) = HeaderValue::try_from(document) {
         head.headers.insert(PROBLEM, document);
     }
-    if head.status != StatusCode::UNAUTHORIZED {
+    if head.status != StatusCode::UNAUTHORIZED && !keeps_status {
         head.status = StatusCode::FORBIDDEN;
     }
     Response::from_parts(head, Body::empty())

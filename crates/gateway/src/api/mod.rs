@@ -9,8 +9,10 @@ mod entitlements;
 mod forward_auth;
 mod health;
 mod metrics;
+mod middleware;
 mod report;
 mod reserve;
+pub(crate) mod settlements;
 
 pub(crate) use check::timed;
 pub use check::{is_method, is_path};
@@ -19,7 +21,7 @@ pub use door::{Door, DoorError, HttpConfig, serve};
 use crate::auth::Authenticator;
 use crate::auth::signature::RequestTransport;
 use crate::guard::{AbuseGuard, AdapterReply, HeaderRules};
-use crate::problem;
+use crate::problem::{self, Problem};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
@@ -28,12 +30,14 @@ use check::CheckQuestion;
 use http::request::Parts;
 use http::{HeaderMap, Request, Response};
 use metrics::ApiMetrics;
+use settlements::Settlements;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
-use tollgate_edge::Checks;
+use tollgate_core::model::routes::Route;
+use tollgate_edge::{Checks, InFlight};
 use tollgate_http::Slots;
 use tower::{Service, ServiceExt};
 
@@ -52,6 +56,7 @@ pub(crate) struct AppState<E> {
     /// True if a check may name a license in place of a credential.
     pub(crate) allows_license_checks: bool,
     pub(crate) abuse: AbuseGuard,
+    pub(crate) settlements: Arc<Settlements>,
     /// True while the proxy's certificate files cannot be used.
     pub(crate) proxy_reload_failed: Arc<AtomicBool>,
     metrics: ApiMetrics,
@@ -64,6 +69,7 @@ pub(crate) struct AppState<E> {
 impl<E: Checks> AppState<E> {
     pub(crate) fn new(edge: E, rules: HeaderRules, connections: Option<Slots>) -> Self {
         Self {
+            settlements: Settlements::new(edge.edge()),
             edge,
             rules,
             authenticator: Arc::default(),
@@ -88,28 +94,57 @@ impl<E: Checks> AppState<E> {
         self.draining.load(Ordering::Relaxed)
     }
 
-    /// Checks a request that a gateway describes by its headers, method and path.
+    /// Checks a request that a gateway describes by its headers, method and path. If `holds` accepts its
+    /// route, the units are only held until the request is settled.
     pub(crate) async fn authorize(
         &self,
         headers: &HeaderMap,
         target: Option<(&str, &str)>,
         source: Option<IpAddr>,
         transport: RequestTransport<'_>,
-    ) -> AdapterReply {
+        holds: Option<fn(&Route) -> bool>,
+    ) -> (AdapterReply, Option<InFlight>) {
+        let edge = self.edge.edge();
+        let is_held =
+            |((edge, (method, path)), holds): ((&tollgate_edge::Edge, _), fn(&Route) -> bool)| {
+                edge.route(method, path).is_some_and(|route| holds(&route))
+            };
         let replied = async {
-            let mut described = self
-                .rules
-                .describe(self.edge.edge(), headers, target, source)?;
-            if let Some(edge) = self.edge.edge() {
+            let mut described = self.rules.describe(edge, headers, target, source)?;
+            if let Some(edge) = edge {
                 described
                     .authenticate(&self.authenticator, edge, transport)
                     .await;
             }
-            let decision =
-                check::decide(self, &described.request(), headers, CheckQuestion::Check).await?;
-            Ok(self.rules.reply(&decision, &described))
+            let request = described.request();
+            let Some(edge) = edge.filter(|_| edge.zip(target).zip(holds).is_some_and(is_held))
+            else {
+                let decision = check::decide(self, &request, headers, CheckQuestion::Check).await?;
+                return Ok((self.rules.reply(&decision, &described), None));
+            };
+            let screened = self.abuse.screen(edge, request, headers);
+            let request = screened.request();
+            let (decision, held) = Box::pin(timed(self, edge.on(&request).begin())).await?;
+            let decision = screened.finish(decision, held.as_ref().and_then(InFlight::reservation));
+            Ok((self.rules.reply(&decision, &described), held))
         };
-        replied.await.unwrap_or_else(AdapterReply::Refuse)
+        let refuse = |problem| (self.refuse(headers, target, source, problem), None);
+        replied.await.unwrap_or_else(refuse)
+    }
+
+    /// Refuses a request without a decision, and writes that to the decision log.
+    pub(crate) fn refuse(
+        &self,
+        headers: &HeaderMap,
+        target: Option<(&str, &str)>,
+        source: Option<IpAddr>,
+        problem: Problem,
+    ) -> AdapterReply {
+        if let Some(edge) = self.edge.edge() {
+            self.abuse
+                .note_unread(edge, headers, target, source, &problem);
+        }
+        AdapterReply::Refuse(problem)
     }
 
     /// The client's address for a request from a gateway or an application.
@@ -138,6 +173,8 @@ pub(crate) fn service<E: Checks>(
         .route("/v1/release", post(reserve::release::<E>))
         .route("/v1/extend", post(reserve::extend::<E>))
         .route("/v1/entitlements", get(entitlements::entitlements::<E>))
+        .route("/v1/auth/recheck", get(middleware::recheck::<E>))
+        .route("/v1/auth/finish", post(middleware::finish::<E>))
         .route("/livez", get(health::live::<E>))
         .route("/readyz", get(health::ready::<E>))
         .route("/metrics", get(metrics::page::<E>))

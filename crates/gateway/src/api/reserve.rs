@@ -21,6 +21,7 @@ use std::time::Duration;
 use tollgate_core::base::digest::hash64;
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::account::{Environment, Name};
+use tollgate_core::model::routes::ChargeOn;
 use tollgate_core::model::terms::REQUESTS;
 use tollgate_core::protocol::relay::{RelayAnswer, ReservationAction};
 use tollgate_edge::{
@@ -42,6 +43,12 @@ struct ReservedBody<'a> {
     answer: CheckResponse<'a>,
     /// The units that are held. It is null if nothing is.
     reserved: Option<Amounts>,
+    /// This is `success` if the route is charged only then, so that a failed request is to be released.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    charge_on: Option<ChargeOn>,
+    /// True if the response is to be kept out of shared caches.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    private: bool,
     /// The id to pass to `/v1/settle` or `/v1/release`. It is null if the request was refused.
     reservation: Option<String>,
 }
@@ -151,6 +158,11 @@ pub(crate) async fn reserve<E: Checks>(
         answer: CheckResponse::new(&decision, &state.rules, request.path, body.explain)?,
         reserved: reserved.map(Amounts::from_iter),
         reservation: id.map(|id| id.to_string()),
+        charge_on: decision
+            .route()
+            .map(|it| it.charge_on)
+            .filter(|it| *it == ChargeOn::Success),
+        private: state.rules.is_private(&decision, &request),
     }))
 }
 

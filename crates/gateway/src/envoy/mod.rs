@@ -3,13 +3,12 @@
 //! `settle.rs` has the service that learns how a request ended.
 
 mod settle;
-mod tickets;
 
-use crate::api::{AppState, timed};
+use crate::api::AppState;
 use crate::auth::signature::RequestTransport;
-use crate::guard::{AdapterReply, RunningRequest, cors};
-use crate::layer::grpc_code;
-use crate::problem::Problem;
+use crate::guard::{AdapterReply, CLAIMED_PROTO, RunningRequest, cors};
+use crate::layer::{grpc_code, grpc_refusal};
+use crate::problem;
 use axum::Router;
 use envoy_types::ext_authz::v3::pb::{
     self, Address, Authorization, AuthorizationServer, CheckRequest, CheckResponse,
@@ -18,13 +17,15 @@ use envoy_types::ext_authz::v3::pb::{
 };
 use envoy_types::pb::envoy::service::auth::v3::attribute_context::{HttpRequest, Peer};
 use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_service_server::RateLimitServiceServer;
+use envoy_types::pb::google::protobuf::{Struct, Value, value::Kind};
 use envoy_types::pb::google::rpc;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use settle::Settlements;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use settle::SettleService;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tollgate_edge::{Edge, InFlight};
+use tollgate_core::model::routes::Route;
+use tollgate_edge::Edge;
 use tollgate_http::{Listener, LocalAddr};
 use tonic::server::NamedService;
 use tonic::{Code, Request, Response, Status};
@@ -35,38 +36,39 @@ use tonic_health::server::HealthReporter;
 const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// The most headers in one check. Envoy itself accepts 100 by default.
 const HEADERS_MAX: usize = 1024;
-/// How often the gRPC health status is brought up to date, and unsettled requests are expired.
+/// A request with more headers than this, or larger ones, is refused. The recipe has room for the headers
+/// that are added to any other, so Envoy does not fail a request that was counted.
+const REQUEST_HEADERS_MAX: usize = 200;
+const REQUEST_HEAD_BYTES_MAX: usize = 80 * 1024;
+/// How often the gRPC health status is brought up to date.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 
 const SERVICE: &str = <AuthorizationServer<ExtAuthz> as NamedService>::NAME;
-const SETTLE_SERVICE: &str = <RateLimitServiceServer<Settlements> as NamedService>::NAME;
+const SETTLE_SERVICE: &str = <RateLimitServiceServer<SettleService> as NamedService>::NAME;
 
 /// The gRPC metadata with which Envoy promises to settle requests.
 const SETTLES: &str = "tollgate-settles";
+/// The gRPC metadata with which Envoy promises to edit responses as the dynamic metadata says.
+const EDITS: &str = "tollgate-edits";
 
 const OVERWRITE: HeaderAppendAction = HeaderAppendAction::OverwriteIfExistsOrAdd;
 
 struct ExtAuthz {
     state: Arc<AppState<Edge>>,
-    settlements: Arc<Settlements>,
 }
 
-/// Serves the gRPC services until `stop` completes and Envoy has settled its running requests. It waits
-/// at most `drain_timeout` for those.
+/// Serves the gRPC services until `stop` completes.
 pub(crate) async fn serve(
     state: Arc<AppState<Edge>>,
     listener: Listener,
-    drain_timeout: Duration,
     stop: impl Future<Output = ()>,
 ) {
     let (reporter, health) = tonic_health::server::health_reporter();
-    let settlements = Settlements::start(state.edge.clone());
     let authorization = AuthorizationServer::new(ExtAuthz {
         state: state.clone(),
-        settlements: settlements.clone(),
     });
     let authorization = authorization.max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let settlement = RateLimitServiceServer::from_arc(settlements.clone())
+    let settlement = RateLimitServiceServer::new(SettleService(state.settlements.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let router = Router::new()
         .route_service(&format!("/{SERVICE}/{{method}}"), authorization)
@@ -84,19 +86,11 @@ pub(crate) async fn serve(
             if std::mem::replace(&mut reported, is_serving) != is_serving {
                 report(&reporter, is_serving).await;
             }
-            settlements.tickets.expire();
-            tokio::time::sleep(HEALTH_INTERVAL).await;
-        }
-    };
-    let settled = async {
-        stop.await;
-        let deadline = tokio::time::Instant::now() + drain_timeout;
-        while !settlements.tickets.is_settled() && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(HEALTH_INTERVAL).await;
         }
     };
     tokio::select! {
-        () = listener.serve(router, settled) => {}
+        () = listener.serve(router, stop) => {}
         () = updates => {}
     }
 }
@@ -113,46 +107,19 @@ async fn report(reporter: &HealthReporter, is_serving: bool) {
     }
 }
 
-impl ExtAuthz {
-    /// Decides a request. If Envoy `settles` and the route's cost depends on the response, the units
-    /// are only held.
-    async fn decide(
-        &self,
-        headers: &HeaderMap,
-        (method, path): (&str, &str),
-        source: Option<IpAddr>,
-        transport: RequestTransport<'_>,
-        settles: bool,
-    ) -> Result<(AdapterReply, Option<InFlight>), Problem> {
-        let AppState { edge, rules, .. } = &*self.state;
-        let target = Some((method, path)).filter(|_| !method.is_empty());
-        let route = settles.then(|| edge.route(method, path)).flatten();
-        if !route.is_some_and(|route| route.is_settled_later()) {
-            let reply = self.state.authorize(headers, target, source, transport);
-            return Ok((reply.await, None));
-        }
-        let mut described = rules.describe(Some(edge), headers, target, source)?;
-        described
-            .authenticate(&self.state.authenticator, edge, transport)
-            .await;
-        let screened = self.state.abuse.screen(edge, described.request(), headers);
-        let request = screened.request();
-        let (decision, held) = timed(&self.state, edge.on(&request).begin()).await?;
-        let decision = screened.finish(decision, held.as_ref().and_then(InFlight::reservation));
-        Ok((rules.reply(&decision, &described), held))
-    }
-}
-
 #[tonic::async_trait]
 impl Authorization for ExtAuthz {
     async fn check(
         &self,
         request: Request<CheckRequest>,
     ) -> Result<Response<CheckResponse>, Status> {
-        let settles = request
-            .metadata()
-            .get(SETTLES)
-            .is_some_and(|value| value == "true");
+        let promises = |what| {
+            request
+                .metadata()
+                .get(what)
+                .is_some_and(|value| value == "true")
+        };
+        let (settles, edits) = (promises(SETTLES), promises(EDITS));
         let local = request.extensions().get::<LocalAddr>().map(|local| local.0);
         let attributes = request.into_inner().attributes.unwrap_or_default();
         let Some(mut http) = attributes.request.and_then(|request| request.http) else {
@@ -180,25 +147,54 @@ impl Authorization for ExtAuthz {
                 String::new(),
             )));
         }
-        let source = match attributes.source.and_then(address) {
+        let peer = attributes.source.and_then(address);
+        let source = match peer {
             Some(peer) => Some(rules.client_address(peer, &headers)),
             None => rules.forwarded_address(&headers),
         };
-        let decided = self
-            .decide(&headers, (&method, &path), source, transport, settles)
-            .await;
-        let (reply, held) = decided.unwrap_or_else(|problem| (AdapterReply::Refuse(problem), None));
-        let cors = rules.cors_headers(&headers);
+        let target = Some((&*method, &*path)).filter(|_| !method.is_empty());
+        let head_bytes = headers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len());
+        let (reply, held) = if headers.len() > REQUEST_HEADERS_MAX
+            || head_bytes.sum::<usize>() + path.len() > REQUEST_HEAD_BYTES_MAX
+        {
+            (
+                self.state
+                    .refuse(&headers, target, source, problem::head_too_large()),
+                None,
+            )
+        } else {
+            let holds = settles.then_some(Route::is_settled_later as fn(&Route) -> bool);
+            self.state
+                .authorize(&headers, target, source, transport, holds)
+                .await
+        };
+        let (mut cors, mut metadata) = (rules.cors_headers(&headers), Vec::new());
         let mut response = match reply {
             AdapterReply::Allow {
                 mut upstream,
                 client,
                 removal,
+                is_private,
             } => {
                 // Envoy removes headers after it sets them, so those that are overwritten must stay.
                 removal.apply_to(&mut upstream);
                 let mut withheld = rules.forged_headers(&headers);
                 withheld.extend(removal.headers.into_iter().map(|(name, _)| name));
+                if edits {
+                    withheld.push(CLAIMED_PROTO);
+                    let scheme = peer.and_then(|peer| rules.claimed_scheme(peer, &headers));
+                    upstream.extend(
+                        scheme.map(|it| (HeaderName::from_static("x-forwarded-proto"), it)),
+                    );
+                    metadata.extend(is_private.then(|| ("private", "true".to_owned())));
+                    if let Some(parameters) = removal.parameters {
+                        metadata.extend([("parameters", parameters), ("host", host.clone())]);
+                    }
+                    let credentials = cors.remove(header::ACCESS_CONTROL_ALLOW_CREDENTIALS);
+                    metadata.extend(credentials.map(|_| ("credentials", "true".to_owned())));
+                }
                 withheld.retain(|name| !upstream.contains_key(name));
                 let mut allowed = OkHttpResponse {
                     headers: options(&upstream),
@@ -221,13 +217,29 @@ impl Authorization for ExtAuthz {
                 answer(Code::Ok, HttpResponse::OkResponse(allowed))
             }
             AdapterReply::Refuse(problem) => {
-                let (mut head, body) = problem.into_http().into_parts();
+                let (mut head, body) = grpc_refusal(problem, &headers).into_parts();
                 cors::add(&mut head.headers, &cors);
                 denied(head.status, &head.headers, body)
             }
         };
-        response.dynamic_metadata =
-            held.map(|held| self.settlements.expect(RunningRequest::new(held), local));
+        if let Some(held) = held {
+            metadata.extend(settle::expect(
+                &self.state.settlements,
+                RunningRequest::new(held),
+                local,
+            ));
+        }
+        let field = |(name, text): (&str, String)| {
+            (
+                name.to_owned(),
+                Value {
+                    kind: Some(Kind::StringValue(text)),
+                },
+            )
+        };
+        response.dynamic_metadata = (!metadata.is_empty()).then(|| Struct {
+            fields: metadata.into_iter().map(field).collect(),
+        });
         Ok(Response::new(response))
     }
 }

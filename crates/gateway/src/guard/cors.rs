@@ -85,8 +85,11 @@ pub(crate) fn is_list(name: &HeaderName) -> bool {
 
 /// Adds the result of [`HeaderRules::cors_headers`] to a response.
 pub(crate) fn add(response: &mut HeaderMap, cors: &HeaderMap) {
+    // An API that names the origin has also decided about cookies.
+    let has_origin = response.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN);
     for (name, value) in cors {
-        if is_list(name) || !response.contains_key(name) {
+        let is_decided = has_origin && name == header::ACCESS_CONTROL_ALLOW_CREDENTIALS;
+        if is_list(name) || !(is_decided || response.contains_key(name)) {
             response.append(name, value.clone());
         }
     }

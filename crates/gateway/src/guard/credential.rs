@@ -18,6 +18,8 @@ pub(crate) struct CredentialRemoval {
     pub(crate) headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// The path and what is left of the query, if the query changes.
     pub(crate) target: Option<String>,
+    /// The parameters that are taken out of the query.
+    pub(crate) parameters: Option<String>,
 }
 
 impl CredentialRemoval {
@@ -103,10 +105,16 @@ impl HeaderRules {
             .query_entries(target)
             .any(|(_, found)| goes(found.as_deref()))
         {
-            let kept = self
-                .query_entries(target)
-                .filter(|(_, found)| !goes(found.as_deref()));
-            let query = kept.map(|(entry, _)| entry).collect::<Vec<_>>().join("&");
+            let [query, parameters] = [false, true].map(|wanted| {
+                let entries = self
+                    .query_entries(target)
+                    .filter(|(_, found)| goes(found.as_deref()) == wanted);
+                entries
+                    .map(|(entry, _)| entry)
+                    .collect::<Vec<_>>()
+                    .join("&")
+            });
+            removal.parameters = Some(parameters);
             let path = target.split('?').next().unwrap_or_default();
             let mark = if query.is_empty() { "" } else { "?" };
             removal.target = Some(format!("{path}{mark}{query}"));
@@ -125,6 +133,10 @@ impl HeaderRules {
             self.sources_in(Some(name)).next().is_some() && !self.credential_headers.contains(name)
         });
         self.credential_headers.iter().cloned().chain(shared)
+    }
+
+    pub(super) fn accepts_basic(&self) -> bool {
+        self.credential_sources.contains(&CredentialSource::Basic)
     }
 
     /// True if the credential may be in the query.

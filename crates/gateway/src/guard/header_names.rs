@@ -34,7 +34,10 @@ impl HeaderRules {
     /// Fails if `Connection` names a header that holds the user, an attribute or the client's address.
     pub(crate) fn check_connection(&self, headers: &HeaderMap) -> Result<(), Problem> {
         let protected = entries(headers, header::CONNECTION).find_map(|entry| {
-            let names = self.subject_headers().map(HeaderName::as_str);
+            let names = self
+                .subject_headers()
+                .chain(&self.client_ip_header)
+                .map(HeaderName::as_str);
             names
                 .chain(["x-forwarded-for"])
                 .find(|name| entry.eq_ignore_ascii_case(name.as_bytes()))

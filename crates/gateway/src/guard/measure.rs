@@ -196,13 +196,18 @@ impl RunningRequest {
         self.held.advance(interim, settles)
     }
 
+    /// See [`InFlight::awaits_reserved_units`].
+    pub(crate) fn awaits_reserved_units(&self) -> bool {
+        self.held.awaits_reserved_units()
+    }
+
     /// Ends the request. A meter that could not be measured counts what was reserved.
     pub(crate) fn finish(mut self, measured: &Measured) {
         if let Some(call) = &measured.llm {
             let ending = CallEnding {
-                has_failed: measured
-                    .status
-                    .map_or(measured.has_failed, |it| !it.is_success()),
+                has_failed: measured.status.map_or(measured.has_failed, |it| {
+                    !it.is_success() && !it.is_informational()
+                }),
                 is_complete: measured.is_complete,
                 is_hang_up: !measured.is_complete && !measured.has_failed,
                 lasted: self.age(),

@@ -5,6 +5,7 @@
 //! An adapter that sees the response ends the request with [`RunningRequest::finish`].
 
 mod abuse;
+pub(crate) mod caching;
 mod client_address;
 pub(crate) mod cors;
 mod credential;
@@ -15,18 +16,21 @@ pub(crate) mod identity;
 pub(crate) mod llm;
 mod measure;
 mod rate_limit;
+mod redirect;
 mod reply;
 mod request;
 mod signature_settings;
 
 pub use abuse::PenaltyBoxConfig;
 pub(crate) use abuse::{AbuseGuard, MANY_NETWORKS_DEFAULT};
-pub(crate) use client_address::parse as parse_address;
+pub use caching::SharedCaches;
+pub(crate) use client_address::{CLAIMED_PROTO, parse as parse_address};
 pub use cors::CorsConfig;
 pub(crate) use credential::CredentialRemoval;
 pub use decision_log::DecisionLogConfig;
 pub(crate) use decision_log::{DecisionLog, TRACEPARENT};
 pub(crate) use measure::{Measured, RunningRequest};
+pub(crate) use redirect::QueryCredential;
 pub(crate) use reply::{AdapterReply, SHOULD_RETRY, ambiguity, ended};
 pub(crate) use request::{DescribedRequest, encode_invalid_utf8};
 
@@ -53,6 +57,9 @@ pub struct HeaderRules {
     user_header: Option<HeaderName>,
     attribute_headers: Vec<(Name, HeaderName)>,
     trusted_proxies: Vec<IpNet>,
+    client_ip_header: Option<HeaderName>,
+    required_headers: Vec<HeaderName>,
+    shared_caches: SharedCaches,
     legacy_headers: bool,
     test_keys: TestKeys,
     pub(crate) signatures: signature::SignaturePolicy,
@@ -98,6 +105,9 @@ impl Default for HeaderRules {
             user_header: None,
             attribute_headers: Vec::new(),
             trusted_proxies: vec![loopback, IpAddr::from(Ipv6Addr::LOCALHOST).into()],
+            client_ip_header: None,
+            required_headers: Vec::new(),
+            shared_caches: SharedCaches::default(),
             legacy_headers: false,
             test_keys: TestKeys::default(),
             signatures: signature::SignaturePolicy::default(),
@@ -208,6 +218,31 @@ impl HeaderRules {
     /// Returns [`SettingError`] if an entry is neither an address nor a network.
     pub fn trusted_proxies(mut self, networks: &[impl AsRef<str>]) -> Result<Self, SettingError> {
         self.trusted_proxies = parse_networks("http.trusted_proxies", networks)?;
+        Ok(self)
+    }
+
+    /// Names the header in which a CDN puts the client's address, such as `CF-Connecting-IP`. It is believed
+    /// only from a trusted proxy, and then takes the place of `X-Forwarded-For`.
+    ///
+    /// # Errors
+    /// Returns [`SettingError`] if the name cannot be used.
+    pub fn client_ip_header(mut self, name: &str) -> Result<Self, SettingError> {
+        self.client_ip_header = Some(self.value_header("http.client_ip_header", name)?);
+        Ok(self)
+    }
+
+    /// Lists headers without which a request gets a 400, unless its route is public.
+    ///
+    /// Use it for a user or attribute header that an earlier hop sets. A client could otherwise get that
+    /// header removed on the way, by naming it in `Connection`.
+    ///
+    /// # Errors
+    /// Returns [`SettingError`] if a name cannot be used.
+    pub fn required_headers(mut self, names: &[impl AsRef<str>]) -> Result<Self, SettingError> {
+        let names = names
+            .iter()
+            .map(|name| header_name("http.required_headers", name.as_ref()));
+        self.required_headers = names.collect::<Result<_, _>>()?;
         Ok(self)
     }
 

@@ -34,6 +34,8 @@ pub(crate) enum AdapterReply {
         client: HeaderMap,
         /// How to take the credential out of the request.
         removal: CredentialRemoval,
+        /// True if the response is to be kept out of shared caches.
+        is_private: bool,
     },
     /// Answer the client with this problem.
     Refuse(Problem),
@@ -82,6 +84,7 @@ impl HeaderRules {
                     upstream,
                     client,
                     removal,
+                    is_private: self.is_private(decision, &request.request()),
                 }
             }
         }
@@ -104,7 +107,11 @@ impl HeaderRules {
         }
         let headers = problem.headers_mut();
         headers.insert(REASON, HeaderValue::from_static(reason.as_str()));
-        if let Some(challenge) = challenge(decision, self.resource_metadata.as_ref()) {
+        if let Some(challenge) = challenge(
+            decision,
+            self.resource_metadata.as_ref(),
+            self.accepts_basic() && status == StatusCode::UNAUTHORIZED,
+        ) {
             headers.insert(header::WWW_AUTHENTICATE, challenge);
         }
         if status == StatusCode::TOO_MANY_REQUESTS {
@@ -247,7 +254,14 @@ fn wait_s(decision: &Decision) -> Option<u64> {
 }
 
 /// The `WWW-Authenticate` value of RFC 6750. A request without a credential gets no error code.
-fn challenge(decision: &Decision, metadata: Option<&Uri>) -> Option<HeaderValue> {
+///
+/// Some clients send `Basic` only when they are asked for it. It comes last, because MCP clients read only the
+/// first challenge, and in the same header, because nginx passes on only one.
+fn challenge(
+    decision: &Decision,
+    metadata: Option<&Uri>,
+    offers_basic: bool,
+) -> Option<HeaderValue> {
     let challenge = match decision.reason() {
         Reason::CredentialMissing => r#"Bearer realm="api""#,
         Reason::CredentialInvalid | Reason::CredentialExpired | Reason::CredentialRevoked => {
@@ -263,6 +277,7 @@ fn challenge(decision: &Decision, metadata: Option<&Uri>) -> Option<HeaderValue>
         parts.push(format!(r#"scope="{}""#, scopes.join(" ")));
     }
     parts.extend(metadata.map(|url| format!(r#"resource_metadata="{url}""#)));
+    parts.extend(offers_basic.then(|| r#"Basic realm="api""#.to_owned()));
     parts.join(", ").try_into().ok()
 }
 

@@ -70,6 +70,15 @@ impl HeaderRules {
             let route = route.and_then(|(edge, (method, path))| edge.route(method, path));
             route.is_some_and(|route| route.public)
         };
+        let lacks = |name: &&HeaderName| headers.get(*name).is_none_or(|it| it.is_empty());
+        if let Some(name) = self.required_headers.iter().find(lacks)
+            && routes.is_some()
+            && !is_public()
+        {
+            return Err(Problem::bad_request(format!(
+                "The header {name} is missing."
+            )));
+        }
         let credential = match self.credential(headers, path_and_query) {
             Ok(found) if found.is_empty() || has_own_prefix(&found) => found,
             // These are the API's own secrets, which must not be shown to an identity provider.

@@ -97,6 +97,9 @@ impl<B: Body<Data = Bytes>> Body for GuardedBody<B> {
                 }
             }
         }
+        if this.permit.as_ref().is_some_and(Permit::is_paused) {
+            return Poll::Pending;
+        }
         let Some(mut inner) = this.inner.as_pin_mut() else {
             return Poll::Ready(
                 this.refusal

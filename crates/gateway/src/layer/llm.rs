@@ -1,7 +1,9 @@
 //! Admits a request to a model: reads its body, holds the most that it can cost, and rewrites it.
 
+use super::room::Holder;
 use super::{TollgateLayer, whole_uri};
 use crate::guard::SHOULD_RETRY;
+use crate::guard::header_names::entries;
 use crate::guard::llm::{LlmCall, LlmRequest, with_error};
 use crate::problem::Problem;
 use axum::body::Body;
@@ -62,11 +64,14 @@ impl TollgateLayer {
             return Ok(((caller, None), None));
         }
         let body = readable(&head.headers, body)?;
-        let read = self.buffers.read(caller.customer().cloned(), body);
+        let read = self
+            .buffers
+            .read(Holder::of(&request, caller.customer()), body);
         let read = tokio::time::timeout(UPLOAD_DEADLINE, read).await;
-        let mut buffered =
-            read.map_err(|_| Problem::body_too_slow(UPLOAD_DEADLINE.as_secs()))??;
-        let mut asked = LlmRequest::read(route.llm, models, whole_uri(head), &buffered.bytes)?;
+        let buffered = read.map_err(|_| Problem::body_too_slow(UPLOAD_DEADLINE.as_secs()))??;
+        let (format, models, uri) = (route.llm, models.clone(), whole_uri(head).clone());
+        let read = move |json: &[u8]| LlmRequest::read(format, &models, &uri, json);
+        let (mut asked, mut buffered) = self.buffers.rewrite(buffered, read).await?;
         let mut shortenings = 0..if route.when_short == WhenShort::Shorten {
             SHORTENINGS_MAX
         } else {
@@ -77,8 +82,7 @@ impl TollgateLayer {
             (priced.costs, priced.feature) = (&hold, asked.feature());
             let (decision, held) = self.edge.on(&priced).begin().await;
             if decision.is_allowed() {
-                let (json, call) = asked.begin(self.token_metrics.clone());
-                buffered.bytes = json.into_bytes();
+                let call = asked.begin(self.token_metrics.clone());
                 *body = Bytes::from_owner(buffered).into();
                 return Ok(((decision, held), Some(Box::new(call))));
             }
@@ -91,6 +95,8 @@ impl TollgateLayer {
             if !is_shortened {
                 return Ok(((decision, None), None));
             }
+            let shortened = move |json: &[u8]| asked.rewrite(json).map(|json| (asked, json));
+            (asked, buffered) = self.buffers.rewrite(buffered, shortened).await?;
         }
     }
 }
@@ -99,6 +105,12 @@ fn readable<'b>(
     headers: &HeaderMap,
     body: &'b mut (dyn Any + Send),
 ) -> Result<&'b mut Body, Problem> {
+    // Nobody could count the tokens inside a tunnel.
+    if entries(headers, header::UPGRADE).any(|it| it.eq_ignore_ascii_case(b"websocket")) {
+        return Err(Problem::bad_request(
+            "This endpoint does not accept WebSockets. Send a POST request.",
+        ));
+    }
     if headers
         .get_all(header::CONTENT_ENCODING)
         .iter()
@@ -138,6 +150,7 @@ pub(super) fn prepare_headers(headers: &mut HeaderMap, body: &dyn Any) {
         "transfer-encoding",
         "content-digest",
         "range",
+        "upgrade",
         "x-goog-fieldmask",
     ] {
         headers.remove(name);

@@ -6,15 +6,18 @@ mod extensions;
 mod hang_up;
 mod llm;
 mod permit;
+mod room;
 mod signed_body;
+mod slot;
 mod upload;
 mod watchdog;
 
 pub use body::GuardedBody;
 pub use extensions::{Attributes, Caller, EndUser};
 pub use permit::Permit;
+pub(crate) use slot::SlotWanted;
 #[cfg(feature = "proxy")]
-pub(crate) use permit::WeakPermit;
+pub(crate) use {permit::WeakPermit, room::Room, slot::Slot};
 
 use crate::auth::Authenticator;
 use crate::auth::oauth::OAuthConfig;
@@ -23,7 +26,7 @@ use crate::config::{HANG_UP_WAIT, check_duration};
 use crate::guard::llm::TokenMetrics;
 use crate::guard::{
     AbuseGuard, AdapterReply, DecisionLog, DecisionLogConfig, HeaderRules, PenaltyBoxConfig,
-    SettingError, cors,
+    QueryCredential, SettingError, caching, cors,
 };
 use crate::problem::Problem;
 use axum::extract::{ConnectInfo, OriginalUri};
@@ -33,6 +36,7 @@ use http::{
     Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, Version, header,
 };
 use llm::LlmRouting;
+use room::Holder;
 use signed_body::Mismatch;
 use std::any::Any;
 use std::net::SocketAddr;
@@ -83,7 +87,7 @@ pub struct TollgateLayer {
     watchdog: Arc<Watchdog>,
     token_metrics: Arc<TokenMetrics>,
     /// The bytes that the requests to models may still take in memory.
-    buffers: buffers::Buffers,
+    buffers: Arc<buffers::Buffers>,
 }
 
 /// A service guarded by [`TollgateLayer`].
@@ -96,6 +100,9 @@ pub struct Tollgate<S> {
 /// What is left to do for a request that was allowed.
 struct Admitted {
     response_headers: HeaderMap,
+    /// True if the response is to be kept out of shared caches.
+    is_private: bool,
+    query_credential: Option<Box<QueryCredential>>,
     /// This is `None` on a public route.
     permit: Option<Permit>,
     /// Tells whether the body of a signed request is wrong.
@@ -110,7 +117,7 @@ impl TollgateLayer {
             watchdog: Watchdog::new(edge.clone()),
             hang_up_wait: HANG_UP_WAIT,
             token_metrics: Arc::default(),
-            buffers: buffers::Buffers::default(),
+            buffers: buffers::Buffers::new(),
             edge,
             abuse: AbuseGuard::default(),
             rules: HeaderRules::default(),
@@ -194,6 +201,15 @@ impl TollgateLayer {
         &self.rules
     }
 
+    /// Logs a request that is refused before its caller is read.
+    pub(crate) fn note_unread(&self, head: &Parts, problem: &Problem) {
+        let source =
+            peer(&head.extensions).map(|peer| self.rules.client_address(peer.ip(), &head.headers));
+        let target = Some((head.method.as_str(), whole_uri(head).path()));
+        self.abuse
+            .note_unread(&self.edge, &head.headers, target, source, problem);
+    }
+
     /// Checks a request and prepares it for the inner service.
     async fn admit(
         &self,
@@ -214,7 +230,8 @@ impl TollgateLayer {
         let target = Some((method.as_str(), target.map_or(uri.path(), |it| it.as_str())));
         let mut request = self
             .rules
-            .describe(Some(&self.edge), headers, target, source)?;
+            .describe(Some(&self.edge), headers, target, source)
+            .inspect_err(|problem| self.note_unread(head, problem))?;
         if let Some(EndUser(user)) = extensions.get() {
             request.user = Some(user);
         }
@@ -235,6 +252,17 @@ impl TollgateLayer {
             .authenticate(&self.authenticator, &self.edge, transport)
             .await;
         let screened = self.abuse.screen(&self.edge, request.request(), headers);
+        let mut slot = None;
+        if let Some(wanted) = extensions.get::<SlotWanted>() {
+            let owner = self.edge.on(&request.request()).owner();
+            let holder = Holder::of(&request.request(), owner.as_ref().map(|it| &it.customer));
+            slot = Some(
+                wanted
+                    .take(holder)
+                    .await
+                    .inspect_err(|it| screened.note_problem(it))?,
+            );
+        }
         let mismatch = digest.map(|digest| signed_body::verify(body, digest));
         let ((decision, in_flight), call) = match routing {
             None => (self.edge.on(&screened.request()).begin().await, None),
@@ -255,14 +283,33 @@ impl TollgateLayer {
         }
         let permit = Admission::new(&screened.request(), &decision)
             .map(|admission| Permit::new(admission, in_flight, call, self.hang_up_wait));
-        let (upstream, client, removal) = match self.rules.reply(&decision, &request) {
-            AdapterReply::Allow {
-                upstream,
-                client,
-                removal,
-            } => (upstream, client, removal),
-            AdapterReply::Refuse(problem) => return Err(problem),
-        };
+        if let (Some(slot), Some(customer)) = (&mut slot, decision.customer()) {
+            slot.portion
+                .hand_to(Holder::of(&request.request(), Some(customer)));
+        }
+        let (upstream, client, mut removal, is_private) =
+            match self.rules.reply(&decision, &request) {
+                AdapterReply::Allow {
+                    upstream,
+                    client,
+                    removal,
+                    is_private,
+                } => (upstream, client, removal, is_private),
+                AdapterReply::Refuse(problem) => return Err(problem),
+            };
+        let query_credential = removal.parameters.take().map(|parameters| {
+            let host = head
+                .headers
+                .get(header::HOST)
+                .and_then(|it| it.to_str().ok());
+            let host = host
+                .or(head.uri.authority().map(|it| it.as_str()))
+                .map(str::to_owned);
+            Box::new(QueryCredential { parameters, host })
+        });
+        if let Some(slot) = slot {
+            head.extensions.insert(Arc::new(slot));
+        }
         removal.apply_to(&mut head.headers);
         if routing.is_some() {
             llm::prepare_headers(&mut head.headers, body);
@@ -283,6 +330,8 @@ impl TollgateLayer {
         }
         Ok(Admitted {
             response_headers: client,
+            is_private,
+            query_credential,
             permit,
             mismatch,
         })
@@ -338,6 +387,8 @@ where
             let protocol = layer.rules.fallback_protocol(&head.headers);
             let Admitted {
                 response_headers,
+                is_private,
+                query_credential,
                 permit,
                 mismatch,
             } = match layer.admit(&mut head, &mut body, routing.as_ref()).await {
@@ -371,6 +422,12 @@ where
             }
             let mut response = answered?;
             response.headers_mut().extend(response_headers);
+            if is_private && !response.status().is_informational() {
+                caching::make_private(response.headers_mut());
+            }
+            if let Some(credential) = query_credential {
+                credential.restore(&mut response);
+            }
             cors::add(response.headers_mut(), &cors);
             if let (Some(protocol), StatusCode::SWITCHING_PROTOCOLS) = (protocol, response.status())
             {
@@ -459,6 +516,24 @@ pub(crate) fn refusal(problem: Problem, grpc_type: Option<HeaderValue>) -> Respo
 #[cfg(not(feature = "tonic"))]
 pub(crate) fn refusal(problem: Problem, _grpc_type: Option<HeaderValue>) -> Response<String> {
     problem.into_http()
+}
+
+/// The refusal that a gateway passes on. Its status stays, so that the gateway refuses. A gRPC call also gets
+/// its own status, which clients prefer to what they would derive from the other.
+pub(crate) fn grpc_refusal(problem: Problem, request: &HeaderMap) -> Response<String> {
+    let is_grpc = |it: &&HeaderValue| {
+        matches!(
+            it.as_bytes().strip_prefix(b"application/grpc"),
+            Some([] | [b'+' | b';', ..])
+        )
+    };
+    let status = problem.status();
+    let mut response = refusal(
+        problem,
+        request.get(header::CONTENT_TYPE).filter(is_grpc).cloned(),
+    );
+    *response.status_mut() = status;
+    response
 }
 
 /// The gRPC status code that corresponds to the HTTP status of a refusal.

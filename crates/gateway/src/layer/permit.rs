@@ -7,11 +7,14 @@ use http::{HeaderMap, Response, StatusCode};
 use http_body::Frame;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Waker};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tollgate_core::base::ids::Units;
 use tollgate_edge::{Admission, Edge, InFlight, Interim, Reason};
+
+/// How long a stream waits for units that other requests have reserved, before it is ended.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A request's right to run, with its concurrency permits and reserved units. The layer adds it to every
 /// request that has a caller.
@@ -48,6 +51,8 @@ struct PermitState {
     is_tunnel: bool,
     responded_at: Option<Instant>,
     hung_up_at: Option<Instant>,
+    /// Since when it has been waiting for units that other requests have reserved.
+    paused_at: Option<Instant>,
     /// Why the request must end, once it must.
     ended: Option<Reason>,
     /// The task that waits in each [`Half`].
@@ -225,6 +230,20 @@ impl Permit {
         state.ended
     }
 
+    /// True while no bytes may pass. The task that has called [`Permit::poll_ended`] is woken when they may.
+    pub(super) fn is_paused(&self) -> bool {
+        self.state().paused_at.is_some()
+    }
+
+    /// Completes once the bytes of a tunnel may pass.
+    #[cfg(feature = "proxy")]
+    pub(crate) fn poll_resumed(&self, context: &Context<'_>) -> std::task::Poll<()> {
+        match self.poll_ended(Half::Response, context).is_none() && self.is_paused() {
+            true => std::task::Poll::Pending,
+            false => std::task::Poll::Ready(()),
+        }
+    }
+
     /// Ends the request if it is a stream, which means that its upload is incomplete or that its response
     /// began at least `long` ago. Any other request was admitted as a whole, and gets its answer.
     pub(super) fn end_stream(&self, reason: Reason, long: Duration) {
@@ -234,7 +253,7 @@ impl Permit {
         if !is_stream || state.ended.is_some() {
             return;
         }
-        state.ended = Some(reason);
+        (state.ended, state.paused_at) = (Some(reason), None);
         state.measured.note_broken_off();
         // A server does not poll a body while its client is not reading, so the body may live on for long.
         if let Some(running) = &mut state.running {
@@ -251,9 +270,17 @@ impl Permit {
         self.state().responded_at
     }
 
-    /// See [`Edge::refusal_of`].
+    /// See [`Edge::refusal_of`]. An access token that has expired is refused too.
     pub(super) fn refusal(&self, edge: &Edge) -> Option<Reason> {
-        edge.refusal_of(&self.0.admission)
+        let has_expired = |expiry| {
+            SystemTime::UNIX_EPOCH
+                .elapsed()
+                .is_ok_and(|now| now >= expiry)
+        };
+        match self.0.admission.expiry().is_some_and(has_expired) {
+            true => Some(Reason::CredentialExpired),
+            false => edge.refusal_of(&self.0.admission),
+        }
     }
 
     /// See [`InFlight::interim`].
@@ -261,12 +288,24 @@ impl Permit {
         let state = &mut *self.state();
         let running = state.running.as_mut()?;
         let is_sending = state.is_uploading || state.is_tunnel;
-        running.interim(&self.0.admission, &state.measured, is_sending)
+        let interim = running.interim(&self.0.admission, &state.measured, is_sending);
+        if interim.is_none() {
+            state.resume();
+        }
+        interim
     }
 
     /// See [`InFlight::advance`].
     pub(super) fn advance(&self, interim: Interim, settles: bool) -> Option<Reason> {
-        self.state().running.as_mut()?.advance(interim, settles)
+        let mut state = self.state();
+        let running = state.running.as_mut()?;
+        let refusal = running.advance(interim, settles);
+        if running.awaits_reserved_units() && state.ended.is_none() {
+            let paused_at = *state.paused_at.get_or_insert_with(Instant::now);
+            return refusal.or((paused_at.elapsed() >= PAUSE_MAX).then_some(Reason::QuotaExceeded));
+        }
+        state.resume();
+        refusal
     }
 }
 
@@ -281,6 +320,12 @@ impl WeakPermit {
 }
 
 impl PermitState {
+    fn resume(&mut self) {
+        if self.paused_at.take().is_some() {
+            self.wakers.iter().flatten().for_each(Waker::wake_by_ref);
+        }
+    }
+
     /// Notes the headers or the trailers of the response.
     fn read(&mut self, headers: &HeaderMap) {
         if let Some(running) = &self.running {

@@ -85,6 +85,9 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Default + Unpin> Body for Ob
         if let Some(reason) = permit.poll_ended(Half::Upload, context) {
             return Poll::Ready(Some(Err(super::body::ended(reason))));
         }
+        if permit.is_paused() {
+            return Poll::Pending;
+        }
         let frame = ready!(Pin::new(&mut *body).poll_frame(context));
         match &frame {
             Some(Ok(frame)) => permit.count_upload(frame.data_ref().map_or(0, Bytes::len)),

@@ -5,23 +5,24 @@
 //! [`Upstream::forward`] sends it and streams the response back.
 
 mod client;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod headers;
 mod listener;
+mod masker;
 mod secret;
 mod tunnel;
 mod upload;
-mod upstream_stream;
 mod url;
 
 pub use url::UpstreamUrl;
 
 use crate::config::{ProxyConfig, UpstreamProtocol};
 use crate::guard::{HeaderRules, SettingError, cors, encode_invalid_utf8};
-use crate::layer::{self, Permit, TollgateLayer};
+use crate::layer::{self, Permit, Room, Slot, SlotWanted, TollgateLayer};
 use crate::problem::Problem;
 use crate::rare_warning::RareWarning;
 use axum::body::Body;
-use axum::response::IntoResponse;
 use client::UpstreamClient;
 use http::request::Parts;
 use http::uri::Scheme;
@@ -34,14 +35,16 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tollgate_http::Listener;
+use tokio::sync::watch;
+use tollgate_http::{Listener, Presence};
 use tower::{Layer, ServiceExt};
 use upload::{Side, Upload};
 
 /// The least time that a model gets. An answer without streaming begins only when it is complete, and the
 /// providers' SDKs wait ten minutes for it.
 const MODEL_TIMEOUT_MIN: Duration = Duration::from_secs(11 * 60);
+/// The most running requests that have HTTP/2 on both sides, and so need no connection of their own.
+const STREAMS_MAX: usize = 32_768;
 
 /// A reverse proxy that is ready to serve.
 pub(crate) struct Proxy {
@@ -56,11 +59,11 @@ struct Upstream {
     config: ProxyConfig,
     rules: HeaderRules,
     secret: Option<UpstreamSecret>,
-    http1: UpstreamClient,
-    http2: Option<UpstreamClient>,
-    /// Limits the HTTP/1.1 connections for clients of HTTP/2, who can each need many at once.
-    fan_out: Arc<Semaphore>,
-    fan_out_max: usize,
+    client: UpstreamClient,
+    /// The running requests that take up a connection to their client or to the upstream.
+    connections: Arc<Room>,
+    /// The other running requests.
+    streams: Arc<Room>,
     stopped: watch::Receiver<()>,
     warning: RareWarning,
 }
@@ -81,8 +84,6 @@ impl Proxy {
         pooled: usize,
     ) -> Result<Self, SettingError> {
         let (tunnels, stopped) = watch::channel(());
-        let client = |protocol| UpstreamClient::new(config, protocol, pooled);
-        let http2 = Some(config.upstream_protocol).filter(|it| *it == UpstreamProtocol::Http2);
         let upstream = Arc::new(Upstream {
             config: config.clone(),
             rules: layer.rules().clone(),
@@ -91,10 +92,9 @@ impl Proxy {
                 .as_ref()
                 .map(UpstreamSecret::load)
                 .transpose()?,
-            http1: client(UpstreamProtocol::Http1)?,
-            http2: http2.map(client).transpose()?,
-            fan_out: Arc::new(Semaphore::new(2 * pooled)),
-            fan_out_max: 2 * pooled,
+            client: UpstreamClient::new(config, pooled)?,
+            connections: Room::new(2 * pooled, usize::MAX),
+            streams: Room::new(STREAMS_MAX, usize::MAX),
             stopped,
             warning: RareWarning::new(),
         });
@@ -119,31 +119,31 @@ impl Proxy {
                     Ok::<_, Infallible>(upstream.forward(head, body).await.unwrap_or_else(failed))
                 }
             }));
-        let upstream = self.upstream;
-        // One connection must not take all the connections to the upstream.
-        let streams_max = if upstream.http2.is_some() {
-            usize::MAX
-        } else {
-            upstream.fan_out_max / 4
-        };
-        let answer = move |mut request: Request<Body>| {
-            let prepared = upstream.prepare(&mut request).map_err(|mut problem| {
-                cors::add(
-                    problem.headers_mut(),
-                    &upstream.rules.cors_headers(request.headers()),
-                );
-                problem
-            });
-            let guarded = guarded.clone();
-            async move {
-                if let Err(problem) = prepared {
-                    return problem.into_response();
+        let (upstream, layer) = (self.upstream, Arc::new(self.layer));
+        let answer = move |mut request: Request<Body>, connection: &Presence| {
+            let prepared = match upstream.prepare(&mut request, connection) {
+                Ok(()) => Ok(guarded.clone().oneshot(request)),
+                Err(mut problem) => {
+                    let (head, _) = request.into_parts();
+                    layer.note_unread(&head, &problem);
+                    cors::add(
+                        problem.headers_mut(),
+                        &upstream.rules.cors_headers(&head.headers),
+                    );
+                    Err(layer::refusal(problem, layer::grpc_type(&head)))
                 }
-                let Ok(response) = guarded.oneshot(request).await;
-                response.map(Body::new)
+            };
+            async move {
+                match prepared {
+                    Ok(answering) => {
+                        let Ok(response) = answering.await;
+                        response.map(Body::new)
+                    }
+                    Err(refusal) => refusal.map(Body::from),
+                }
             }
         };
-        listener::serve(listener, self.tls, streams_max, answer, stop).await;
+        listener::serve(listener, self.tls, answer, stop).await;
         drop(self.tunnels);
     }
 }
@@ -152,7 +152,7 @@ impl Upstream {
     /// Works out the upstream's URL for a request, and removes its hop-by-hop headers.
     ///
     /// This runs before the layer, so a client cannot use `Connection` to remove the identity headers.
-    fn prepare(&self, request: &mut Request<Body>) -> Result<(), Problem> {
+    fn prepare(&self, request: &mut Request<Body>, connection: &Presence) -> Result<(), Problem> {
         // The answer to TRACE repeats the request's headers.
         let method = request.method();
         if method == Method::CONNECT || (method == Method::TRACE && self.secret.is_some()) {
@@ -174,19 +174,23 @@ impl Upstream {
         self.rules.check_connection(request.headers())?;
         let target = UpstreamTarget(self.config.upstream.join(request.uri())?);
         request.extensions_mut().insert(target);
-        if request.method() == Method::GET && headers::is_websocket(request.headers()) {
+        let is_websocket =
+            request.method() == Method::GET && headers::is_websocket(request.headers());
+        headers::remove_hop_by_hop(request.headers_mut());
+        if is_websocket {
+            headers::set_websocket(request.headers_mut());
             let upgrade = WebSocket(hyper::upgrade::on(&mut *request));
             request.extensions_mut().insert(upgrade);
         }
-        headers::remove_hop_by_hop(request.headers_mut());
         self.normalize(request);
-        if request.version() == Version::HTTP_2 && self.http2.is_none() {
-            let slot = self.fan_out.clone().try_acquire_owned().map_err(|_| {
-                self.warn("too many connections are open; raise the limit on open files");
-                crate::problem::busy(self.fan_out_max, "requests")
-            })?;
-            request.extensions_mut().insert(Arc::new(slot));
-        }
+        let room = match (request.version(), self.config.upstream_protocol) {
+            (Version::HTTP_2, UpstreamProtocol::Http2) => self.streams.clone(),
+            _ => self.connections.clone(),
+        };
+        let connection = connection.clone();
+        request
+            .extensions_mut()
+            .insert(SlotWanted { room, connection });
         Ok(())
     }
 
@@ -222,21 +226,20 @@ impl Upstream {
             .unwrap_or_default();
         // The layer may have taken the credential out of the query.
         layer::set_query(&mut uri, head.uri.query())?;
-        let (client, version) = match (&self.http2, &websocket) {
-            (Some(client), None) => (client, Version::HTTP_2),
-            _ => (&self.http1, Version::HTTP_11),
+        let version = match (self.config.upstream_protocol, &websocket) {
+            (UpstreamProtocol::Http2, None) => Version::HTTP_2,
+            _ => Version::HTTP_11,
         };
-        let slot = extensions.remove::<Arc<OwnedSemaphorePermit>>();
+        let mut slot = extensions.remove::<Arc<Slot>>();
         (head.uri, head.version) = (uri, version);
         let outgoing = &mut head.headers;
         if let Some(peer) = layer::peer(&extensions) {
             let scheme = self.config.tls.as_ref().map_or("http", |_| "https");
-            headers::set_forwarded(
-                outgoing,
-                peer.ip(),
-                self.rules.is_trusted(peer.ip()),
-                scheme,
-            );
+            let is_trusted = self.rules.is_trusted(peer.ip());
+            headers::set_forwarded(outgoing, peer.ip(), is_trusted, scheme);
+            if let Some(name) = self.rules.cdn_header().filter(|_| !is_trusted) {
+                outgoing.remove(name);
+            }
         }
         if let Some(secret) = &self.secret {
             secret.add_to(outgoing);
@@ -255,11 +258,8 @@ impl Upstream {
                 HeaderValue::from_static("chunked"),
             );
         }
-        if websocket.is_some() {
-            headers::set_websocket(outgoing);
-        } else if version == Version::HTTP_2
-            || permit.as_ref().is_some_and(Permit::is_settled_later)
-        {
+        let is_settled_later = permit.as_ref().is_some_and(Permit::is_settled_later);
+        if websocket.is_none() && (version == Version::HTTP_2 || is_settled_later) {
             headers::accept_trailers(outgoing, version);
         }
 
@@ -277,16 +277,16 @@ impl Upstream {
             false => self.config.upstream_timeout,
         };
         let answered = tokio::select! {
-            answered = client.send(head, upload) => Some(answered),
+            answered = self.client.send(head, upload) => Some(answered),
             () = progress.stalled(timeout) => None,
         };
         let mut response = match (answered, progress.waiting_for()) {
             (Some(Ok(response)), _) => response,
-            (Some(Err(error)), _) if causes(&error).any(|cause| cause.is::<axum::Error>()) => {
+            (Some(Err(error)), _) if causes(&*error).any(|cause| cause.is::<axum::Error>()) => {
                 return Err(blame_client(Problem::body_broken()));
             }
             (Some(Err(error)), _) => {
-                let causes: Vec<String> = causes(&error).map(ToString::to_string).collect();
+                let causes: Vec<String> = causes(&*error).map(ToString::to_string).collect();
                 return Err(self.bad_gateway(&causes.join(": ")));
             }
             (None, Side::Client) => {
@@ -305,12 +305,22 @@ impl Upstream {
             };
             headers::set_websocket(response.headers_mut());
             let upstream = hyper::upgrade::on(&mut response);
-            tokio::spawn(tunnel::run(client, upstream, permit, self.stopped.clone()));
+            let (masker, slot) = (
+                self.secret
+                    .as_ref()
+                    .and_then(UpstreamSecret::masker_of_answers),
+                slot.take(),
+            );
+            let tunnel = tunnel::run(client, upstream, permit, masker, self.stopped.clone());
+            tokio::spawn(async move {
+                let _slot = slot;
+                tunnel.await;
+            });
         }
         let response = response.map(|body| listener::holding(body, slot));
         match &self.secret {
-            Some(secret) => Box::pin(secret.screen(response))
-                .await
+            Some(secret) => secret
+                .screen(response)
                 .map_err(|cause| self.bad_gateway(cause)),
             None => Ok(response),
         }
@@ -327,6 +337,17 @@ impl Upstream {
                 && let Ok(public) = public.try_into()
             {
                 *value = public;
+            }
+        }
+        if let header::Entry::Occupied(mut links) = headers.entry(header::LINK) {
+            for value in links.iter_mut() {
+                let public = self
+                    .config
+                    .upstream
+                    .public_links(&encode_invalid_utf8(value.as_bytes()));
+                if let Ok(public) = public.try_into() {
+                    *value = public;
+                }
             }
         }
     }

@@ -25,6 +25,10 @@ impl UpstreamUrl {
         self.scheme == Scheme::HTTPS
     }
 
+    pub(super) fn host(&self) -> &str {
+        self.authority.host()
+    }
+
     /// The path under which clients reach `location`, if that is a URL of the upstream.
     ///
     /// The result has no scheme or host, so it is right whatever stands in front of the proxy. The URL's
@@ -43,15 +47,34 @@ impl UpstreamUrl {
             }
             _ => location.starts_with('/').then_some(location)?,
         };
-        let target = target.strip_prefix(&self.base_path)?;
+        // Clients cannot reach what lies outside the base path, but they must not learn the address either.
+        let is_inside = |rest: &&str| rest.is_empty() || rest.starts_with(['/', '?', '#']);
+        let target = target
+            .strip_prefix(&self.base_path)
+            .filter(is_inside)
+            .unwrap_or(target);
         let prefix = match target.as_bytes() {
             // A browser would take what follows two slashes for a host.
             [b'/', b'/' | b'\\' | b'\t', ..] => "/.",
             [b'/', ..] => "",
-            [] | [b'?' | b'#', ..] => "/",
-            _ => return None,
+            _ => "/",
         };
         Some(format!("{prefix}{target}"))
+    }
+
+    /// A `Link` header in which each URL of the upstream is replaced by its path.
+    pub(super) fn public_links(&self, header: &str) -> String {
+        let mut parts = header.split('<');
+        let first = parts.next().unwrap_or_default().to_owned();
+        parts.fold(first, |links, part| {
+            let link = part
+                .split_once('>')
+                .and_then(|(url, rest)| Some((self.public_location(url)?, rest)));
+            match link {
+                Some((path, rest)) => format!("{links}<{path}>{rest}"),
+                None => format!("{links}<{part}"),
+            }
+        })
     }
 
     fn is_named(&self, authority: &str) -> bool {
@@ -176,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_location_below_the_upstream_is_rewritten() {
+    fn only_a_location_at_the_upstream_is_rewritten() {
         let url: UpstreamUrl = "http://api:80/v2".parse().unwrap();
         for (location, expected) in [
             ("http://api/v2/a/?b=//c#d", Some("/a/?b=//c#d")),
@@ -184,7 +207,7 @@ mod tests {
             ("//api:80/v2", Some("/")),
             ("/v2/a", Some("/a")),
             ("http://api/v2//other.example", Some("/.//other.example")),
-            ("http://api/v22", None),
+            ("http://api/v22", Some("/v22")),
             ("http://api:81/v2/a", None),
             ("http://api.example/v2/a", None),
             ("v2/a", None),

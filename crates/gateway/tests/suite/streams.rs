@@ -280,22 +280,21 @@ async fn a_stream_outlasts_the_reservation_of_another_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn streams_that_wait_for_a_reservation_share_what_is_left_of_the_quota() {
-    for closes_first in [false, true] {
+async fn a_stream_pauses_while_all_that_is_left_is_reserved() {
+    for is_released in [true, false] {
         let api = Api::new("response_bytes");
-        let (first_feed, mut first) = api.open("text/plain").await;
         let (feed, mut body) = api.open("text/plain").await;
-        let _large = api.send(Request::get("/large"), 0).await;
-        pass(&first_feed, &mut first, 45).await;
-        stays_open(&mut first, 10_000).await;
-        // What the first stream has used without holding it is gone, even after that stream has closed.
-        if closes_first {
-            drop(first);
-        }
+        let large = api.send(Request::get("/large"), 0).await;
         pass(&feed, &mut body, 45).await;
+        stays_open(&mut body, 2000).await;
+        feed.send(vec![0; 45].into()).unwrap();
         stays_open(&mut body, 10_000).await;
-        pass(&feed, &mut body, 11).await;
-        let error = last_frame(&mut body).await.unwrap_err().to_string();
-        assert!(error.contains("quota_exceeded"), "{error}");
+        if is_released {
+            drop(large);
+            assert!(last_frame(&mut body).await.unwrap().is_data());
+        } else {
+            let error = body.frame().await.unwrap().unwrap_err().to_string();
+            assert!(error.contains("quota_exceeded"), "{error}");
+        }
     }
 }

@@ -186,7 +186,8 @@ fn nested<'c>(object: &'c Map<String, Value>, path: &str) -> Option<&'c Value> {
 impl Grant<'_> {
     pub(super) fn identity(&self, provider: &ProviderRecord) -> Identity {
         let identity = Identity::oauth_client(provider.id.as_str(), self.client)
-            .with_scopes(self.scopes.iter().copied());
+            .with_scopes(self.scopes.iter().copied())
+            .with_expiry(self.valid_until);
         match self.user {
             Some(user) => identity.with_user(user),
             None => identity,

@@ -114,7 +114,7 @@ impl Signatures {
         Box::pin(async move {
             let found = match edge.credential_kinds().await {
                 Some(accepted) if !accepted.signing_keys => return None,
-                Some(_) => find_signature(edge, &request).await,
+                Some(_) => find_signature(edge, request.headers, request.source).await,
                 None => Err(SignatureRefusal::new(Reason::Unavailable, super::NOT_READY)),
             };
             let accepted = found.and_then(|(signature, key)| {
@@ -172,24 +172,39 @@ impl Signatures {
     }
 }
 
+/// The signing key of a request whose signature was verified when it was admitted.
+pub(crate) async fn earlier_signer(
+    edge: &Edge,
+    headers: &HeaderMap,
+    source: Option<IpAddr>,
+) -> Option<Identity> {
+    headers.get(fields::SIGNATURE_INPUT)?;
+    edge.credential_kinds().await.filter(|it| it.signing_keys)?;
+    Some(match find_signature(edge, headers, source).await {
+        Ok((_, key)) => Identity::signing_key(&key.id),
+        Err(refusal) => Identity::rejected(refusal.reason, refusal.detail),
+    })
+}
+
 /// Finds the one signature that names a signing key of the catalog. Others, such as that of a CDN, are
 /// ignored.
 ///
 /// Two such signatures are refused, because whoever saw the request could send it once with each.
 async fn find_signature(
     edge: &Edge,
-    request: &ReceivedRequest<'_>,
+    headers: &HeaderMap,
+    source: Option<IpAddr>,
 ) -> Result<(Signature, CatalogSigningKey), SignatureRefusal> {
     let mut found = None;
     let mut refusal = SignatureRefusal::invalid(
         "The signature's `keyid` is missing or is not a signing key of this API. Use the id that \
          the API's provider gave you.",
     );
-    for signature in fields::parse(request.headers)? {
+    for signature in fields::parse(headers)? {
         let Some(id) = signature.key_id() else {
             continue;
         };
-        match edge.verifier(id, request.source).await {
+        match edge.verifier(id, source).await {
             Ok(_) if found.is_some() => {
                 return Err(SignatureRefusal::invalid(
                     "The request has more than one signature by a signing key of this API. Send \

@@ -19,6 +19,7 @@ use http::HeaderMap;
 use networks::NetworkWatch;
 use penalty_box::PenaltyBox;
 use refusal_counts::RefusalCounts;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use tollgate_edge::{Decision, Edge, Identity, Reason, Request, ReservationId};
@@ -68,6 +69,28 @@ impl AbuseGuard {
         Ok(())
     }
 
+    /// Logs a request that was refused before its caller could be read, such as one with two credentials.
+    pub(crate) fn note_unread(
+        &self,
+        edge: &Edge,
+        headers: &HeaderMap,
+        target: Option<(&str, &str)>,
+        source: Option<IpAddr>,
+        problem: &Problem,
+    ) {
+        let Some(log) = &self.log else { return };
+        let mut request = Request::new("");
+        (request.method, request.source) = (target.map(|(method, _)| method), source);
+        let route = target.and_then(|(method, path)| edge.route(method, path));
+        log.write(LogEntry::refused(
+            None,
+            &request,
+            headers.get(TRACEPARENT),
+            route,
+            reason_of(problem).into(),
+        ));
+    }
+
     /// Finds out whether the request's caller is in the penalty box. `headers` may name its trace.
     pub(crate) fn screen<'a>(
         &'a self,
@@ -93,6 +116,18 @@ impl AbuseGuard {
             headers,
             penalty,
         }
+    }
+}
+
+/// The reason of a problem, or else the last part of its type, such as `malformed_body`.
+fn reason_of(problem: &Problem) -> String {
+    match problem.member("reason").and_then(|it| it.as_str()) {
+        Some(reason) => reason.to_owned(),
+        None => problem
+            .kind()
+            .strip_prefix("/problems/")
+            .unwrap_or("error")
+            .replace('-', "_"),
     }
 }
 
@@ -146,25 +181,25 @@ impl Screened<'_> {
         }
     }
 
-    /// Takes note of a problem that has ended the request without a decision, if it is a refusal with a reason.
+    /// Takes note of a problem that has ended the request without a decision.
     pub(crate) fn note_problem(&self, problem: &Problem) {
-        let Some(reason) = problem.member("reason").and_then(|it| it.as_str()) else {
-            return;
-        };
+        let reason = reason_of(problem);
         let (edge, request) = (self.edge, &self.request);
         let route = request
             .method
             .zip(request.path)
             .and_then(|(method, path)| edge.route(method, path));
-        edge.on(request)
-            .remember_refusal(reason, route.as_deref(), None);
+        if problem.member("reason").is_some() {
+            edge.on(request)
+                .remember_refusal(&reason, route.as_deref(), None);
+        }
         if let Some(log) = &self.guard.log {
             log.write(LogEntry::refused(
                 edge.on(request).owner(),
                 request,
                 self.headers.get(TRACEPARENT),
                 route,
-                reason.to_owned().into(),
+                reason.into(),
             ));
         }
     }

@@ -20,9 +20,11 @@ use tollgate_edge::{Decision, Edge, Request, Verdict};
 pub(crate) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// OpenTelemetry writes any other method as `_OTHER`.
-const METHODS: [&str; 9] = [
-    "GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS", "CONNECT", "TRACE",
+const METHODS: [&str; 10] = [
+    "GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS", "CONNECT", "TRACE", "QUERY",
 ];
+/// How keys, admin tokens and the tokens of the portal begin.
+const SECRET_PREFIXES: [&str; 4] = ["tg_live_", "tg_test_", "tgadmin_", "tgportal_"];
 /// A longer name of an end user is cut.
 const USER_CHARS_MAX: usize = 128;
 
@@ -54,8 +56,13 @@ impl LogEntry {
         reason: Cow<'static, str>,
     ) -> Self {
         let known = |method| METHODS.into_iter().find(|known| *known == method);
-        let is_secret =
-            |user: &&str| !request.credential.is_empty() && user.contains(request.credential);
+        let is_secret = |user: &&str| {
+            let own = Some(request.credential).filter(|it| !it.is_empty());
+            SECRET_PREFIXES
+                .into_iter()
+                .chain(own)
+                .any(|it| user.contains(it))
+        };
         let user = request.user.filter(|user| !is_secret(user));
         Self {
             time: SystemTime::now(),

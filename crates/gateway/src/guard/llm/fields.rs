@@ -9,7 +9,7 @@ use serde::de::{DeserializeOwned, Error, MapAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use std::fmt;
+use std::fmt::{self, Write};
 
 /// The most members of an object.
 const FIELDS_MAX: usize = 256;
@@ -43,7 +43,8 @@ impl<'a> Fields<'a> {
     }
 
     fn find(&self, key: &str) -> Option<usize> {
-        self.0.iter().position(|it| it.loose.chars().eq(loose(key)))
+        let wanted: String = loose(key).collect();
+        self.0.iter().position(|it| it.loose == wanted)
     }
 
     /// The JSON of a field in any spelling, unless it is absent or null.
@@ -90,6 +91,15 @@ impl<'a> Fields<'a> {
     pub(super) fn object(&self, key: &str) -> Result<Fields<'_>, String> {
         let json = self.json(key).unwrap_or("{}");
         Fields::parse(json.as_bytes()).map_err(|error| format!("{error} See `{key}`."))
+    }
+
+    /// The object as JSON, in no more memory than it needs.
+    pub(super) fn to_json(&self) -> String {
+        let lengths = self.0.iter().map(|it| 2 * it.key.len() + it.json.len() + 4);
+        let mut json = String::with_capacity(lengths.sum::<usize>() + 2);
+        // Writing to a string cannot fail.
+        let _ = write!(json, "{self}");
+        json
     }
 
     pub(super) fn remove(&mut self, key: &str) -> bool {

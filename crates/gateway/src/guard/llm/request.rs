@@ -19,10 +19,9 @@ const TEMPLATE_TOKENS: u64 = 256;
 const TOOL_TEMPLATE_TOKENS: u64 = 1024;
 
 /// A request to a known model.
-pub(crate) struct LlmRequest<'a> {
+pub(crate) struct LlmRequest {
     format: &'static dyn Format,
     path: String,
-    body: Fields<'a>,
     body_bytes: u64,
     asked: Asked,
     model: Arc<Model>,
@@ -32,13 +31,14 @@ pub(crate) struct LlmRequest<'a> {
     limit: u64,
 }
 
-impl<'a> LlmRequest<'a> {
+impl LlmRequest {
+    /// Reads a request, and returns it with the body to forward. This takes time in proportion to the body.
     pub(crate) fn read(
         format: LlmFormat,
         models: &LlmTable,
         uri: &Uri,
-        json: &'a [u8],
-    ) -> Result<Self, Problem> {
+        json: &[u8],
+    ) -> Result<(Self, String), Problem> {
         let (format, body_bytes) = (formats::of(format), json.len() as u64);
         let path = percent_decode_str(uri.path()).decode_utf8_lossy();
         let path = path.trim_end_matches('/').to_ascii_lowercase();
@@ -55,7 +55,7 @@ impl<'a> LlmRequest<'a> {
             .or(body.json("functions"))
             .map_or(0, |it| it.len() as u64 + TOOL_TEMPLATE_TOKENS);
         let of_text = body_bytes + TEMPLATE_TOKENS + tools;
-        Ok(Self {
+        let request = Self {
             input: if asked.has_outside_content {
                 context
             } else {
@@ -65,10 +65,22 @@ impl<'a> LlmRequest<'a> {
             model: model.clone(),
             format,
             path,
-            body,
             body_bytes,
             asked,
-        })
+        };
+        let json = request.limited(body);
+        Ok((request, json))
+    }
+
+    fn limited(&self, mut body: Fields<'_>) -> String {
+        self.format
+            .limit(&self.path, &mut body, &self.model, self.limit);
+        body.to_json()
+    }
+
+    /// Writes the limit that [`Self::shorten`] has lowered into the body that [`Self::read`] returned.
+    pub(crate) fn rewrite(&self, json: &[u8]) -> Result<String, Problem> {
+        Ok(self.limited(Fields::parse(json).map_err(Problem::malformed_body)?))
     }
 
     /// The feature that the caller's plan must have.
@@ -107,11 +119,9 @@ impl<'a> LlmRequest<'a> {
         self.limit > 0
     }
 
-    /// Returns the body to forward, and the reader of its response.
-    pub(crate) fn begin(mut self, metrics: Arc<TokenMetrics>) -> (String, LlmCall) {
-        self.format
-            .limit(&self.path, &mut self.body, &self.model, self.limit);
-        let call = LlmCall {
+    /// Returns the reader of the response.
+    pub(crate) fn begin(self, metrics: Arc<TokenMetrics>) -> LlmCall {
+        LlmCall {
             response: ResponseReader::new(self.format, self.asked.hides_usage),
             input_max: self.input,
             has_one_answer: self.answers() <= 1,
@@ -120,8 +130,7 @@ impl<'a> LlmRequest<'a> {
             has_outside_content: self.asked.has_outside_content,
             model: self.model,
             metrics,
-        };
-        (self.body.to_string(), call)
+        }
     }
 }
 

@@ -47,7 +47,7 @@ fn sample(name: &str) -> String {
 }
 
 /// Reads a request to a model whose meters `in` and `out` count its input and its output.
-fn request<'a>(path: &str, body: &'a str) -> Result<LlmRequest<'a>, Problem> {
+fn request(path: &str, body: &str) -> Result<(LlmRequest, String), Problem> {
     let prices = |input, output| json!({"input": input, "cached_input": input, "cache_write": input, "output": output});
     let cost = json!({"in": prices("1", "0"), "out": prices("0", "1")});
     let model = json!({"id": "small", "context": 8000, "max_output": 100, "cost": cost});
@@ -62,7 +62,7 @@ fn request<'a>(path: &str, body: &'a str) -> Result<LlmRequest<'a>, Problem> {
 }
 
 fn call(path: &str, body: &str, is_stream: bool, encoding: &str) -> LlmCall {
-    let (_, mut call) = request(path, body).unwrap().begin(Arc::default());
+    let mut call = request(path, body).unwrap().0.begin(Arc::default());
     let kind = if is_stream {
         "text/event-stream; charset=utf-8"
     } else {
@@ -238,13 +238,13 @@ fn the_forwarded_request_carries_the_limit_that_was_held() {
             json!({"generationConfig": {"maxOutputTokens": 9}}),
         ),
     ] {
-        let request = request(path, body).unwrap();
+        let (request, forwarded) = request(path, body).unwrap();
         assert_eq!(
             request.hold(),
             [("in", body.len() as u64 + 256), ("out", output)],
             "{body}"
         );
-        let forwarded: Value = serde_json::from_str(&request.begin(Arc::default()).0).unwrap();
+        let forwarded: Value = serde_json::from_str(&forwarded).unwrap();
         for (key, value) in written.as_object().unwrap() {
             assert_eq!(&forwarded[key], value, "{body}");
         }
@@ -288,7 +288,7 @@ fn outside_content_holds_the_whole_context() {
     ] {
         let body = format!(r#"{{"model":"small",{fields}}}"#);
         assert_eq!(
-            request(path, &body).unwrap().hold()[0],
+            request(path, &body).unwrap().0.hold()[0],
             ("in", 8000),
             "{fields}"
         );

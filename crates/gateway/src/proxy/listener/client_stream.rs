@@ -145,12 +145,15 @@ fn with_problem(head: &[u8]) -> Option<String> {
             "The request is not valid HTTP. Percent-encode spaces, quotes and other special characters \
              in its URL, and check its headers.",
         ),
-        StatusCode::URI_TOO_LONG | StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => Problem::new(
-            status,
-            "/problems/head-too-large",
-            "URL or headers too large",
-            "A request may have 100 headers, which may take 64 KiB together with its URL.",
-        ),
+        StatusCode::URI_TOO_LONG | StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
+            let general = crate::problem::head_too_large();
+            Problem::new(
+                status,
+                general.kind(),
+                "URL or headers too large",
+                general.detail(),
+            )
+        }
         _ => return None,
     };
     let body = problem.into_http().into_body();

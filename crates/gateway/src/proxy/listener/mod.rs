@@ -2,8 +2,12 @@
 
 mod client_stream;
 mod http2;
+mod lingering;
 mod target_encoder;
 mod tls;
+
+#[cfg(fuzzing)]
+pub(crate) use target_encoder::TargetEncoder;
 
 pub(super) use tls::ListenerTls;
 
@@ -21,10 +25,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tollgate_http::{AcceptedConnection, HttpProtocol, Listener};
+use tollgate_http::{AcceptedConnection, HttpProtocol, Listener, Presence};
 
 /// Concurrent requests on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 256;
+/// The size of a request's line and headers.
+const HEAD_BYTES_MAX: u32 = 64 * 1024;
 /// How long a TLS handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client may go on sending after its last response.
@@ -79,12 +85,13 @@ where
 pub(super) async fn serve<F: Future<Output = Response<Body>> + Send + 'static>(
     listener: Listener,
     tls: Option<ListenerTls>,
-    streams_max: usize,
-    answer: impl Fn(Request<Body>) -> F + Clone + Send + 'static,
+    answer: impl Fn(Request<Body>, &Presence) -> F + Clone + Send + 'static,
     stop: impl Future<Output = ()>,
 ) {
     let protocol = HttpProtocol {
-        streams_max: u32::try_from(streams_max).map_or(STREAMS_MAX, |it| it.clamp(1, STREAMS_MAX)),
+        streams_max: STREAMS_MAX,
+        head_bytes_max: Some(HEAD_BYTES_MAX),
+        headers_max: None,
         ..listener.protocol()
     };
     let acceptor = tls.as_ref().map(|tls| tls.acceptor.clone());
@@ -103,13 +110,14 @@ async fn connection<F: Future<Output = Response<Body>> + Send + 'static>(
     accepted: AcceptedConnection,
     protocol: HttpProtocol,
     acceptor: Option<TlsAcceptor>,
-    answer: impl Fn(Request<Body>) -> F + Clone + Send + 'static,
+    answer: impl Fn(Request<Body>, &Presence) -> F + Clone + Send + 'static,
 ) {
     let AcceptedConnection {
         socket,
         peer,
         mut stopping,
     } = accepted;
+    let presence = socket.presence().clone();
     let stream: Box<dyn Duplex> = match acceptor {
         None => Box::new(socket),
         Some(acceptor) => match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)).await {
@@ -126,12 +134,13 @@ async fn connection<F: Future<Output = Response<Body>> + Send + 'static>(
         counted.begun.fetch_add(1, Relaxed);
         let active = ActiveRequest(counted.clone());
         let is_http2 = request.version() == Version::HTTP_2;
-        if is_http2 {
-            request = http2::with_lingering_body(request);
-        }
-        let answering = answer(request);
+        let (request, upload) = lingering::prepare(request);
+        let answering = answer(request, &presence);
         async move {
             let mut response = answering.await;
+            if let Some(upload) = upload {
+                upload.announce_close(&mut response);
+            }
             if is_http2 {
                 let idle = protocol.head_timeout;
                 response = response.map(|body| http2::watched(body, idle));
@@ -148,7 +157,15 @@ async fn connection<F: Future<Output = Response<Body>> + Send + 'static>(
             () = activity.idle(protocol.head_timeout) => {}
         }
     };
-    protocol.serve(stream, service, close).await;
+    // A graceful close waits for the client to read what is buffered, which it may never do.
+    let abandoned = async {
+        activity.idle(protocol.head_timeout).await;
+        activity.idle(protocol.head_timeout).await;
+    };
+    tokio::select! {
+        () = protocol.serve(stream, service, close) => {}
+        () = abandoned => return,
+    }
     if !activity.has_left_http1.load(Relaxed)
         && let Ok(stream) = handed_back.await
     {

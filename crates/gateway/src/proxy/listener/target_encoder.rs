@@ -22,7 +22,7 @@ enum Position {
 
 /// Rewrites the bytes that a client sends on one connection.
 #[derive(Default)]
-pub(super) struct TargetEncoder {
+pub(crate) struct TargetEncoder {
     position: Position,
     /// The start of the current line.
     line: Vec<u8>,
@@ -33,7 +33,7 @@ pub(super) struct TargetEncoder {
 
 impl TargetEncoder {
     /// Takes the next `length` bytes if none of them can change, so that a body need not be copied.
-    pub(super) fn skip(&mut self, length: usize) -> bool {
+    pub(crate) fn skip(&mut self, length: usize) -> bool {
         match (self.position, &mut self.body_bytes) {
             (Position::Body, Some(left)) if *left >= length => {
                 *left -= length;
@@ -44,7 +44,7 @@ impl TargetEncoder {
     }
 
     /// Appends what hyper is to read in place of `input`.
-    pub(super) fn encode(&mut self, mut input: &[u8], output: &mut Vec<u8>) {
+    pub(crate) fn encode(&mut self, mut input: &[u8], output: &mut Vec<u8>) {
         while !self.skip(input.len()) && !input.is_empty() {
             let part;
             if self.position == Position::Body {

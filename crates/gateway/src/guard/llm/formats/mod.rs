@@ -100,6 +100,11 @@ const OTHER_LIMITS: [&str; 7] = [
     "max_tokens_to_sample",
 ];
 
+/// The longest name of a model, with room for escapes.
+const MODEL_JSON_BYTES_MAX: usize = 4096;
+/// How much of a value's path is looked at.
+const PATH_BYTES_MAX: usize = 127;
+
 /// Reads the fields that the formats of OpenAI and Anthropic share.
 fn read_shared(path: &str, body: &Fields<'_>, has_outside_content: bool) -> Result<Asked, String> {
     // With these, a router or a server would take the model or the limit from somewhere else.
@@ -114,6 +119,12 @@ fn read_shared(path: &str, body: &Fields<'_>, has_outside_content: bool) -> Resu
     }
     if answers > 1 && !path.ends_with("/completions") {
         return Err("This endpoint gives only one answer. Leave out `n`.".to_owned());
+    }
+    if body
+        .json("model")
+        .is_some_and(|it| it.len() > MODEL_JSON_BYTES_MAX)
+    {
+        return Err("The name in `model` is too long.".to_owned());
     }
     Ok(Asked {
         model: body
@@ -142,6 +153,8 @@ fn is_all_text(body: &Fields<'_>, keys: &[&str], is_text: impl Fn(&str, &str) ->
     let mut holds = true;
     for json in keys.iter().filter_map(|key| body.json(key)) {
         Scanner::default().feed(json.as_bytes(), |Scalar { path, start, .. }| {
+            // A path can be a thousand times as long as its value, and only its first keys matter.
+            let path = &path[..path.len().min(PATH_BYTES_MAX)];
             holds = holds
                 && is_text(
                     &String::from_utf8_lossy(path),

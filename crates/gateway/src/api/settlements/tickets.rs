@@ -1,4 +1,4 @@
-//! [`Tickets`]: the requests that Envoy has yet to settle.
+//! [`Tickets`]: the requests that Envoy or a middleware has yet to settle.
 
 use crate::guard::RunningRequest;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ const TICKET_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The most tickets that are kept. It leaves room for as many old ones as the edge can have reservations.
 const TICKETS_MAX: usize = 2 * RESERVATIONS_MAX;
 
-/// Running requests, each under a ticket that only Envoy is told.
+/// Running requests, each under a ticket that only its adapter is told.
 ///
 /// A ticket is a serial number and a keyed hash of it. The key is random, so a ticket of another edge
 /// or of an earlier run never settles a request of this one. The edge's session follows after an `@`,
@@ -67,7 +67,7 @@ impl Tickets {
         is_genuine.then(|| self.table().open.remove(&number))?
     }
 
-    /// Frees what old requests hold, because Envoy may have lost them. Their permits are released when
+    /// Frees what old requests hold, because their adapter may have lost them. Their permits are released when
     /// their reservation expires, and their tickets much later.
     pub(super) fn expire(&self) {
         let table = &mut *self.table();
