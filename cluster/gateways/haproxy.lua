@@ -9,6 +9,10 @@
 -- The timeouts of haproxy.cfg end a check long before this one does.
 local TIMEOUT_MS = 60000
 
+-- A check must fit into `tune.http.maxhdr` and `tune.bufsize`, with the headers that are added to it.
+local HEADERS_MAX = 150
+local HEAD_BYTES_MAX = 72 * 1024
+
 -- These headers describe one connection or one body, so they are not copied to another message.
 local NOT_COPIED = {
   ["connection"] = true,
@@ -29,6 +33,9 @@ local VARIABLES = {
   ["access-control-expose-headers"] = "txn.tollgate_exposed",
   ["vary"] = "txn.tollgate_vary",
   ["tollgate-target"] = "txn.tollgate_target",
+  ["tollgate-parameters"] = "txn.tollgate_parameters",
+  ["tollgate-private"] = "txn.tollgate_private",
+  ["tollgate-proto"] = "txn.tollgate_proto",
 }
 
 -- Some frameworks read an underscore or a dot as a hyphen.
@@ -47,8 +54,17 @@ local function copy(headers)
   return copied
 end
 
-local function ask(txn, address)
-  local original = txn.http:req_get_headers()
+local function is_too_large(txn, original)
+  local count, bytes = 0, #txn.sf:pathq()
+  for name, values in pairs(original) do
+    for _, value in pairs(values) do
+      count, bytes = count + 1, bytes + #name + #value
+    end
+  end
+  return count > HEADERS_MAX or bytes > HEAD_BYTES_MAX
+end
+
+local function ask(txn, address, original)
   local headers = copy(original)
   for name in pairs(headers) do
     if is_reserved(name) then
@@ -57,6 +73,7 @@ local function ask(txn, address)
   end
   headers["x-forwarded-method"] = { txn.sf:method() }
   headers["x-forwarded-uri"] = { (txn.sf:pathq():gsub("^$", "/")) }
+  headers["tollgate-claimed-proto"] = headers["x-forwarded-proto"]
   -- Signed requests need these three. A header that the client did not send is left out.
   headers["x-forwarded-proto"] = { txn.sf:ssl_fc() == "1" and "https" or "http" }
   headers["x-forwarded-host"] = original["host"] and { original["host"][0] }
@@ -84,7 +101,14 @@ local function remove_key(txn, headers)
 end
 
 local function tollgate(txn, address)
-  local answer = ask(txn, address)
+  local original = txn.http:req_get_headers()
+  if is_too_large(txn, original) then
+    local body = '{"title":"Request headers too large","status":431}'
+    local headers = { ["content-type"] = { "application/problem+json" } }
+    return txn:done(txn:reply({ status = 431, headers = headers, body = body }))
+  end
+  txn:set_var("txn.tollgate_host", original["host"] and original["host"][0] or "")
+  local answer = ask(txn, address, original)
   local headers = copy(answer.headers)
   if answer.status == 200 and headers["tollgate-allowed"] then
     for name, values in pairs(headers) do
@@ -105,4 +129,15 @@ local function tollgate(txn, address)
   end
 end
 
+-- A key that was taken out of the query goes back into a redirect to the same host.
+local function redirect(txn)
+  local target, fragment = txn.sf:res_fhdr("location"):match("^([^#]*)(.*)$")
+  local host = target:match("^https?://([^/]+)/")
+  if host == txn:get_var("txn.tollgate_host") or (target .. "x"):find("^/[^/\\%s]") then
+    local mark = target:find("?", 1, true) and "&" or "?"
+    txn.http:res_set_header("location", target .. mark .. txn:get_var("txn.tollgate_parameters") .. fragment)
+  end
+end
+
 core.register_action("tollgate", { "http-req" }, tollgate, 1)
+core.register_action("tollgate_redirect", { "http-res" }, redirect, 0)

@@ -15,10 +15,19 @@ entryPoints:
     http:
       # Traefik would otherwise turn a semicolon in a query into an ampersand.
       encodeQuerySemicolons: true
+      # It would also merge the slashes in a path. The edge refuses a path that could reach another route.
+      sanitizePath: false
+      maxHeaderBytes: 81920
+    # Behind a load balancer, name it here and in the edge's `trusted_proxies`.
+    # forwardedHeaders: { trustedIPs: ["10.0.0.0/8"] }
     transport:
       respondingTimeouts:
         # Traefik's default would cut every upload off after 60 s.
         readTimeout: 1h
+  # With several edges, forwardAuth asks this entry point, which knows which of them are ready.
+  edges:
+    address: 127.0.0.1:8001
+    forwardedHeaders: { insecure: true, notAppendXForwardedFor: true }
 
 providers:
   file:

@@ -15,8 +15,9 @@ const COMMON = { host: 'api.example:8443', 'x-api-key': key };
 /** Only a hang takes this long. */
 const DEADLINE = { timeout: 60_000 };
 
+const AGAINST_CACHES = ['cdn-cache-control', 'surrogate-control', 'x-accel-expires'];
 /** The response headers that a gateway may add or change. */
-const MAY_DIFFER = [
+const MAY_DIFFER = [...AGAINST_CACHES, 
   'connection', 'keep-alive', 'transfer-encoding', 'content-length', 'date', 'server', 'via',
   'ratelimit', 'ratelimit-policy', 'x-envoy-upstream-service-time',
 ];
@@ -74,6 +75,7 @@ async function comparable(response) {
   const headers = { ...response.headers };
   const length = response.req.method === 'HEAD' && headers['content-length'];
   for (const header of MAY_DIFFER) delete headers[header];
+  headers['cache-control'] = (headers['cache-control'] ?? '').replace(/(, )?private$/, '');
   headers.location &&= new URL(headers.location, `http://${COMMON.host}`).href;
   return { status: response.statusCode, headers, length, body: (await buffer(response)).toString('latin1') };
 }

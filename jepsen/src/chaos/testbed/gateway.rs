@@ -69,6 +69,10 @@ fn nginx(
     for (old, new) in [
         ("listen 127.0.0.1:8000 ", format!("listen {listen} ")),
         ("server 127.0.0.1:8081;", format!("server {edge};")),
+        (
+            "server 127.0.0.1:8081 backup",
+            format!("server {edge} backup"),
+        ),
         ("server 127.0.0.1:3000;", format!("server {api};")),
         ("access_log off;", additions),
         (check, format!("{check}{mirror}")),

@@ -104,8 +104,15 @@ fn removes_forged_headers(name: &str, front: SocketAddr, key: &str) {
     ];
     if name == "nginx" {
         // It cannot remove a header that its recipe does not name, so the request is refused.
-        request(front, "GET /", &forged).problem(400);
-        forged.pop();
+        for name in ["X-Tollgate-Anything", "X_Tollgate_Plan", "X_Forwarded_For"] {
+            request(
+                front,
+                "GET /",
+                &[&authorization, &format!("{name}: forged")],
+            )
+            .problem(400);
+        }
+        forged.retain(|it| !it.starts_with("X_") && !it.contains("Anything"));
     }
     let response = request(front, "GET /", &forged);
     assert_eq!(
@@ -242,8 +249,8 @@ fn is_refused(response: &Response, status: u16, reason: &str) {
     assert_eq!(response.header("x-tollgate-reason"), Some(reason));
 }
 
-/// Runs a recipe. `without_edge` is the status that the recipe states for an edge that is down.
-fn gateway(name: &str, without_edge: u16) {
+/// Runs a recipe. `without_edge` are the statuses that the recipe states for an edge that is down.
+fn gateway(name: &str, without_edge: &[u16]) {
     let Some(program) = program(name) else { return };
     let mut setup = Setup::start();
     let _gateway = Gateway::start(&program, &setup, &[]);
@@ -256,72 +263,33 @@ fn gateway(name: &str, without_edge: u16) {
         "each request is counted once"
     );
     let response = request(setup.front, "GET /", &[&bearer(&key)]);
-    assert_eq!(response.status, without_edge, "{response:?}");
+    assert!(without_edge.contains(&response.status), "{response:?}");
     assert_eq!(setup.upstream.requests(), allowed, "it fails closed");
 }
 
 #[test]
 fn nginx() {
-    gateway("nginx", 503);
+    gateway("nginx", &[503]);
 }
 
 #[test]
 fn envoy() {
-    gateway("envoy", 503);
+    gateway("envoy", &[503]);
 }
 
 #[test]
 fn caddy() {
-    gateway("caddy", 502);
+    gateway("caddy", &[502, 503]);
 }
 
 #[test]
 fn traefik() {
-    gateway("traefik", 500);
+    gateway("traefik", &[500]);
 }
 
 #[test]
 fn haproxy() {
-    gateway("haproxy", 503);
-}
-
-#[test]
-fn recipes_with_several_edges_skip_one_that_is_down() {
-    // `{dead}` is the address of the edge that these tests do not start.
-    for (name, one, two) in [
-        (
-            "nginx",
-            "server 127.0.0.1:8081;",
-            "server {dead}; server {live};",
-        ),
-        (
-            "caddy",
-            "forward_auth 127.0.0.1:8081",
-            "forward_auth {dead} {live}",
-        ),
-        (
-            "haproxy",
-            "server edge1 127.0.0.1:8081",
-            "server edge1 {dead}\n    server edge2 {live}",
-        ),
-    ] {
-        let Some(program) = program(name) else {
-            continue;
-        };
-        let setup = Setup::without_edge();
-        let two = two
-            .replace("{dead}", &setup.http.to_string())
-            .replace("{live}", &setup.second_http.to_string());
-        let _gateway = Gateway::start(&program, &setup, &[(one, &two)]);
-        let authorization = bearer(&setup.key("large").1);
-        for _ in 0..10 {
-            assert_eq!(
-                request(setup.front, "GET /", &[&authorization]).status,
-                200,
-                "{name}"
-            );
-        }
-    }
+    gateway("haproxy", &[503]);
 }
 
 /// The proxy and the layer contain their edge, so what can be down for them is the cluster.

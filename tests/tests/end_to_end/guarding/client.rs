@@ -4,6 +4,8 @@ use crate::process::DEADLINE;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use tokio::net::TcpSocket;
+use tokio::runtime::Runtime;
 
 /// A response. Header names are in lower case.
 #[derive(Debug)]
@@ -20,6 +22,14 @@ impl Response {
         let first = found.next().map(|(_, value)| value.as_str());
         assert!(found.next().is_none(), "{name} is repeated in {self:?}");
         first
+    }
+
+    /// The entries of a header that is a list, from all its lines.
+    pub(crate) fn list(&self, name: &str) -> Vec<&str> {
+        let lines = self.headers.iter().filter(|(found, _)| found == name);
+        lines
+            .flat_map(|(_, value)| value.split(',').map(str::trim))
+            .collect()
     }
 
     pub(crate) fn json(&self) -> Value {
@@ -44,7 +54,23 @@ pub(crate) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
     pub(crate) fn open(address: SocketAddr) -> Self {
-        let stream = TcpStream::connect(address).unwrap();
+        Self::of(TcpStream::connect(address).unwrap())
+    }
+
+    /// Connects from another address of the loopback network, which no edge trusts.
+    pub(crate) fn of_stranger(runtime: &Runtime, address: SocketAddr) -> Self {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+        let stream = runtime
+            .block_on(socket.connect(address))
+            .unwrap()
+            .into_std()
+            .unwrap();
+        stream.set_nonblocking(false).unwrap();
+        Self::of(stream)
+    }
+
+    fn of(stream: TcpStream) -> Self {
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
         stream.set_nodelay(true).unwrap();
         Self(BufReader::new(stream))

@@ -27,8 +27,8 @@ fn grpc_health(setup: &Setup) -> ServingStatus {
 }
 
 /// Starts the edge under a limit on open files, such as `-n 256`.
-fn start_with_limit(setup: &mut Setup, limit: &str) {
-    setup.configure_edge("", "");
+pub(super) fn start_with_limit(setup: &mut Setup, limit: &str, proxy: &str) {
+    setup.configure_edge("", proxy);
     let script = format!("ulimit {limit} && exec \"$0\" edge --config edge.toml");
     setup.adopt_edge(Process::spawn(
         setup.dir(),
@@ -41,6 +41,7 @@ fn start_with_limit(setup: &mut Setup, limit: &str) {
 fn listeners_behave_under_pressure_and_at_shutdown() {
     Setup::share(&[
         sigterm_fails_the_health_checks_first_and_lets_running_requests_finish,
+        a_single_proxy_serves_on_while_a_websocket_keeps_it_from_stopping,
         a_request_that_never_ends_is_cut_off_after_the_drain_timeout,
         clients_cannot_use_up_the_descriptors_of_an_edge,
         a_port_in_use_is_named_with_its_setting,
@@ -83,6 +84,27 @@ fn sigterm_fails_the_health_checks_first_and_lets_running_requests_finish(
     assert_eq!(setup.billed(license), 2);
 }
 
+fn a_single_proxy_serves_on_while_a_websocket_keeps_it_from_stopping(
+    setup: &mut Setup,
+    license: &str,
+) {
+    setup.start_edge("drain_timeout = \"2m\"", "");
+    let (key, mut socket) = (bearer(&setup.key(license).1), Connection::open(setup.proxy));
+    let headers = [&key, "Connection: Upgrade", "Upgrade: websocket"];
+    assert_eq!(socket.send("GET /socket", &headers).head().status, 101);
+    let edge = setup.edge.take().unwrap();
+    edge.signal(Signal::TERM);
+    until("the stop to begin", || TcpStream::connect(setup.http).err());
+    for _ in 0..20 {
+        assert_eq!(request(setup.proxy, "GET /", &[&key]).status, 200);
+    }
+    socket.write("ping\n");
+    assert_eq!(socket.line(), "ping");
+    drop(socket);
+    edge.must_end_cleanly();
+    assert_eq!(setup.billed(license), 21);
+}
+
 fn a_request_that_never_ends_is_cut_off_after_the_drain_timeout(setup: &mut Setup, license: &str) {
     setup.start_edge("drain_timeout = \"200ms\"", "");
     let mut stream = open_stream(setup, &setup.key(license).1);
@@ -96,7 +118,7 @@ fn clients_cannot_use_up_the_descriptors_of_an_edge(setup: &mut Setup, license: 
     let authorization = bearer(&setup.key(license).1);
 
     // A low soft limit is raised, so all connections are served at once.
-    start_with_limit(setup, "-S -n 64");
+    start_with_limit(setup, "-S -n 64", "");
     let mut held: Vec<_> = (0..100).map(|_| Connection::open(setup.http)).collect();
     for connection in &mut held {
         assert_eq!(
@@ -110,7 +132,7 @@ fn clients_cannot_use_up_the_descriptors_of_an_edge(setup: &mut Setup, license: 
     setup.edge.take().unwrap().stop();
 
     // Under a low hard limit, the surplus waits in the backlog and the other listeners still answer.
-    start_with_limit(setup, "-n 256");
+    start_with_limit(setup, "-n 256", "");
     let mut flood: Vec<_> = (0..400).map(|_| Connection::open(setup.proxy)).collect();
     for connection in &mut flood {
         connection.send("GET /", &[&authorization]);

@@ -2,11 +2,14 @@
 //! and the five gateways with the recipes of `cluster/gateways`.
 
 mod adapters;
+mod bounds;
 mod catalog;
 pub(crate) mod client;
 mod credentials;
 mod dev;
 mod existing_api;
+mod fronts;
+mod http2_client;
 mod licensing;
 mod listeners;
 mod manual;

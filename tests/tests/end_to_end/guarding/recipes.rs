@@ -3,10 +3,11 @@
 use super::setup::Setup;
 use crate::process::{Process, until};
 use crate::tools;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
+use tollgate_ports::Ports;
 
 /// Finds a gateway's program. Returns `None` if the gateways are missing, and the test is then skipped.
 pub(super) fn program(name: &str) -> Option<PathBuf> {
@@ -22,13 +23,49 @@ pub(super) fn program(name: &str) -> Option<PathBuf> {
     Some(files.find(|file| file.is_file()).unwrap())
 }
 
+/// The edits that the comments of the recipes ask for with a second edge, whose HTTP API and gRPC service
+/// have these addresses.
+pub(super) fn with_second_edge(http: SocketAddr, grpc: SocketAddr) -> Vec<(&'static str, String)> {
+    let after = |line: &'static str, more: String| (line, format!("{line}{more}"));
+    let endpoint = "\n              - endpoint: { address: { socket_address: { address: 127.0.0.1, port_value:";
+    vec![
+        after(
+            "server 127.0.0.1:8081;",
+            format!(" server {http}; server {http} backup max_fails=0;"),
+        ),
+        after("forward_auth 127.0.0.1:8081", format!(" {http}")),
+        ("health_uri /livez", "health_uri /readyz".to_owned()),
+        after(
+            "server edge1-unready 127.0.0.1:8081 backup",
+            format!(
+                "\n    server edge2 {http} check inter 500ms fall 1 rise 1\n    server edge2-unready {http} backup"
+            ),
+        ),
+        (
+            "http://127.0.0.1:8081/v1/auth",
+            "http://127.0.0.1:8001/v1/auth".to_owned(),
+        ),
+        after(
+            "- url: http://127.0.0.1:8081",
+            format!("\n          - url: http://{http}"),
+        ),
+        after(
+            "port_value: 8082 }",
+            format!("{endpoint} {} }} }} }}", grpc.port()),
+        ),
+    ]
+}
+
 /// A running gateway, which is stopped when this is dropped.
-pub(super) struct Gateway(Process);
+pub(super) struct Gateway {
+    process: Process,
+    _ports: Ports,
+}
 
 impl Drop for Gateway {
     /// SIGKILL alone would leave the workers of nginx running.
     fn drop(&mut self) {
-        self.0.terminate();
+        self.process.terminate();
     }
 }
 
@@ -38,6 +75,7 @@ impl Gateway {
     pub(super) fn start(program: &Path, setup: &Setup, edits: &[(&str, &str)]) -> Self {
         let dir = setup.dir().join("gateway");
         fs::create_dir_all(&dir).unwrap();
+        let ports = Ports::claim(1).unwrap();
         for file in
             fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster/gateways")).unwrap()
         {
@@ -57,6 +95,7 @@ impl Gateway {
             for (from, to) in edits {
                 text = text.replace(from, to);
             }
+            text = text.replace("127.0.0.1:8001", &ports.addresses()[0].to_string());
             for (port, address) in [
                 (8081, setup.http),
                 (8000, setup.front),
@@ -116,6 +155,9 @@ impl Gateway {
             process.must_run();
             TcpStream::connect(setup.front).ok()
         });
-        Self(process)
+        Self {
+            process,
+            _ports: ports,
+        }
     }
 }

@@ -2,21 +2,24 @@
 
 use super::metered::Metered;
 use super::model_server::ModelServer;
-use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::extract::{ConnectInfo, Query, Request, State};
+use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse;
 use axum::routing::any;
+use axum::{Extension, Router};
 use http_body_util::BodyExt;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use hyper_util::service::TowerToHyperService;
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
 use tollgate_gateway::{Caller, Permit};
+use tower::Layer;
 
 pub(super) struct Upstream {
     pub(super) address: SocketAddr,
@@ -37,7 +40,11 @@ impl Upstream {
                 "/echo",
                 any(async |body: Body| Body::from_stream(body.into_data_stream())),
             )
-            .route("/never", any(std::future::pending::<()>))
+            .route(
+                "/never",
+                any(async |_unread: Body| std::future::pending::<()>().await),
+            )
+            .route("/reply", any(reply))
             .route("/socket", any(socket))
             .merge(metered.router())
             .merge(model.router())
@@ -63,11 +70,45 @@ impl Upstream {
 
 /// Serves a router on a free port for as long as the runtime lives.
 pub(super) fn serve(runtime: &Runtime, router: Router) -> SocketAddr {
-    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    serve_streams(runtime, router, 200)
+}
+
+/// The same, with at most this many streams on a connection of HTTP/2.
+pub(super) fn serve_streams(runtime: &Runtime, router: Router, streams: u32) -> SocketAddr {
+    let listener = runtime.block_on(async {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        socket.listen(4096).unwrap()
+    });
     let address = listener.local_addr().unwrap();
-    let service = router.into_make_service_with_connect_info::<SocketAddr>();
-    runtime.spawn(axum::serve(listener, service).into_future());
+    runtime.spawn(async move {
+        loop {
+            let (stream, peer) = listener.accept().await.unwrap();
+            let service =
+                TowerToHyperService::new(Extension(ConnectInfo(peer)).layer(router.clone()));
+            tokio::spawn(async move {
+                let mut http = auto::Builder::new(TokioExecutor::new());
+                http.http1().max_headers(400);
+                http.http2().max_concurrent_streams(streams);
+                http.serve_connection_with_upgrades(TokioIo::new(stream), service)
+                    .await
+            });
+        }
+    });
     address
+}
+
+/// Answers with the `status`, the `body` and the headers that the query names.
+async fn reply(Query(query): Query<Vec<(String, String)>>) -> Response<Body> {
+    let (mut response, mut body) = (Response::builder(), String::new());
+    for (name, value) in query {
+        match &*name {
+            "status" => response = response.status(&*value),
+            "body" => body = value,
+            _ => response = response.header(name, value),
+        }
+    }
+    response.body(body.into()).unwrap()
 }
 
 async fn describe(State(requests): State<Arc<AtomicU64>>, request: Request) -> impl IntoResponse {

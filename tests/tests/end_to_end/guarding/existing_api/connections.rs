@@ -2,6 +2,8 @@
 
 use super::Setup;
 use crate::guarding::client::{Connection, bearer, request};
+use crate::guarding::http2_client::Http2Client;
+use http_body_util::BodyExt;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
@@ -16,6 +18,9 @@ fn the_proxy_copes_with_both_sides() {
         an_early_answer_reaches_a_client_that_uploads,
         only_a_harmless_request_is_repeated,
         an_odd_request_is_forwarded_or_explained,
+        a_refused_upload_keeps_its_connection_or_says_that_it_does_not,
+        an_answer_may_have_many_headers_and_names_no_address_of_the_upstream,
+        the_upstreams_secret_is_in_no_part_of_an_answer,
     ]);
 }
 
@@ -98,5 +103,66 @@ fn an_odd_request_is_forwarded_or_explained(setup: &mut Setup, license: &str) {
             .json();
         assert_eq!(arrived["request"], "GET /?q={%22ä%22:1}%3C");
         client.send(start, &[header]).response().problem(status);
+    }
+}
+
+fn a_refused_upload_keeps_its_connection_or_says_that_it_does_not(setup: &mut Setup, _: &str) {
+    setup.start_edge("", "");
+    let mut client = Connection::open(setup.proxy);
+    for _ in 0..3 {
+        let refusal = client.send("POST /", &["content-length: 5"]).response();
+        assert_eq!((refusal.status, refusal.header("connection")), (401, None));
+        client.write("hello");
+    }
+    let refusal = client
+        .send("POST /", &["content-length: 5000000"])
+        .response();
+    assert_eq!(refusal.header("connection"), Some("close"));
+}
+
+fn an_answer_may_have_many_headers_and_names_no_address_of_the_upstream(
+    setup: &mut Setup,
+    license: &str,
+) {
+    let (key, upstream) = (bearer(&setup.key(license).1), setup.upstream.address);
+    setup.start_edge("", "");
+    let get = |query: &str| request(setup.proxy, &format!("GET /reply?{query}"), &[&key]);
+    assert_eq!(
+        get(&"set-cookie=a&".repeat(300)).list("set-cookie").len(),
+        300
+    );
+    let links = get(&format!(
+        "link=<http://{upstream}/a?page=2>;rel=next,<https://docs.example/>;rel=help"
+    ));
+    assert_eq!(
+        links.list("link"),
+        ["</a?page=2>;rel=next", "<https://docs.example/>;rel=help"]
+    );
+}
+
+fn the_upstreams_secret_is_in_no_part_of_an_answer(setup: &mut Setup, license: &str) {
+    std::fs::write(setup.dir().join("secret"), "sk-0123456789/ab+cd").unwrap();
+    setup.start_edge(
+        "",
+        "upstream_protocol = 'http2'\nupstream_secret = { header = 'x-secret', file = 'secret' }",
+    );
+    let (key, mut client) = (
+        setup.key(license).1,
+        Http2Client::open(&setup.upstream.runtime, setup.proxy),
+    );
+    for target in [
+        "/reply?status=400&body=sk-0123456789%5C/ab%5Cu002Bcd",
+        "/reply?status=302&location=/a?key=sk-0123456789%252Fab%252Bcd",
+        "/reply?content-type=text/event-stream&body=error:sk-0123456789/ab%2Bcd",
+        "/metered/a?trailer=sk-0123456789/ab%2Bcd",
+    ] {
+        let (head, body) = client
+            .request(&format!("GET {target}"), &[("x-api-key", &key)], "")
+            .into_parts();
+        let answer = format!("{head:?} {:?}", client.wait(body.collect()).unwrap());
+        assert!(
+            answer.contains("redacted") && !answer.contains("0123456789"),
+            "{answer}"
+        );
     }
 }

@@ -2,11 +2,11 @@
 
 use super::super::client::{Connection, bearer, request};
 use super::Setup;
+use crate::guarding::http2_client::Http2Client;
+use crate::guarding::recipes::{Gateway, program};
 use crate::process::until;
 use crate::tools::{is_missing, must_succeed};
-use axum::body::Body;
-use hyper::client::conn::http2::Builder;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use http_body_util::BodyExt;
 use std::process::Command;
 
 #[test]
@@ -29,28 +29,61 @@ fn a_stream_that_is_not_read_loses_its_permit() {
     let mut setup = Setup::without_edge().patient();
     setup.start_edge("", "idle_timeout = \"1s\"");
     let key = setup.key("one-at-a-time").1;
-    let unread = setup.upstream.runtime.block_on(async {
-        let socket = TokioIo::new(tokio::net::TcpStream::connect(setup.proxy).await.unwrap());
-        let mut builder = Builder::new(TokioExecutor::new());
-        let (mut client, connection) = builder
-            .initial_stream_window_size(1)
-            .handshake(socket)
-            .await
-            .unwrap();
-        tokio::spawn(connection);
-        let get = hyper::Request::get(format!(
-            "http://{}/metered/a?endless&repeat=100",
-            setup.proxy
-        ));
-        client
-            .send_request(get.header("x-api-key", &key).body(Body::empty()).unwrap())
-            .await
-            .unwrap()
-    });
+    let mut client = Http2Client::with_window(&setup.upstream.runtime, setup.proxy, Some(1));
+    let unread = client.request(
+        "GET /metered/a?endless&repeat=100",
+        &[("x-api-key", &key)],
+        "",
+    );
     assert_eq!(unread.status(), 200);
     until("the permit", || {
         (request(setup.proxy, "GET /", &[&bearer(&key)]).status == 200).then_some(())
     });
+
+    // The first stream keeps the connection open, and the second one needs no key.
+    let mut client = Http2Client::with_window(&setup.upstream.runtime, setup.proxy, Some(0));
+    let _waiting = client.begin(
+        "GET /never",
+        &[("x-api-key", &setup.key("large").1)],
+        "".into(),
+    );
+    let refusal = client.request("GET /", &[], "").into_body();
+    let reset = client.wait(refusal.collect()).unwrap_err();
+    assert!(format!("{reset:?}").contains("CANCEL"), "{reset:?}");
+}
+
+#[test]
+fn what_an_upstream_declines_with_goaway_is_sent_again() {
+    let Some(nginx) = program("nginx") else {
+        return;
+    };
+    let mut setup = Setup::without_edge().patient();
+    let edits = [
+        ("backlog=4096;", "http2; keepalive_requests 25;"),
+        ("auth_request /_tollgate;", ""),
+    ];
+    let _upstream = Gateway::start(&nginx, &setup, &edits);
+    setup.start_edge(
+        "",
+        &format!("upstream = '{}'\nupstream_protocol = 'http2'", setup.front),
+    );
+    let (key, proxy) = (bearer(&setup.key("large").1), setup.proxy);
+    let calls = || {
+        let mut client = Connection::open(proxy);
+        for _ in 0..25 {
+            assert_eq!(client.send("GET /", &[&key]).response().status, 200);
+            client
+                .send("POST /", &[&key, "content-length: 5"])
+                .write("hello");
+            assert_eq!(client.response().json()["body"], "hello");
+        }
+    };
+    std::thread::scope(|scope| drop([(); 20].map(|()| scope.spawn(calls))));
+    setup.edge.take().unwrap().stop();
+    assert_eq!(
+        (setup.upstream.requests(), setup.billed("large")),
+        (1000, 1000)
+    );
 }
 
 #[test]

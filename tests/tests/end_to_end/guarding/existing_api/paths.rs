@@ -42,7 +42,12 @@ fn a_spelling_is_refused_by_name_until_the_catalog_says_what_it_means() {
             (call("/healthz/").status == status).then_some(())
         });
     };
-    for path in ["/a/100%25Acrylic", "/a/CORP%5Canna", "/files/up%2520to"] {
+    for path in [
+        "/a/100%25Acrylic",
+        "/a/CORP%5Canna",
+        "/files/up%2520to",
+        "/sale/50%2510",
+    ] {
         assert_eq!(call(path).json()["request"], format!("GET {path}"));
     }
     let spellings = [

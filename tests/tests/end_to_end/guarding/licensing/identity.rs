@@ -88,16 +88,22 @@ fn every_adapter_tells_the_api_the_environment_and_the_user_that_it_counted() {
         let expected = either(&["nginx"], &refused, &is_test);
         expect(&test, &forged, "environment", expected);
         let forged = ["X_Tollgate_Environment: live"];
-        expect(&test, &forged, "environment", is_test.clone());
+        expect(
+            &test,
+            &forged,
+            "environment",
+            either(&["nginx"], &refused, &is_test),
+        );
         let hidden = ["Connection: X-Tollgate-Environment"];
         expect(&test, &hidden, "test", is_test);
 
-        // Forward auth cannot remove a header, and nginx drops these names by itself.
-        let refusing = ["caddy", "traefik", "haproxy"];
+        // Forward auth cannot remove a header.
+        let refusing = ["nginx", "caddy", "traefik", "haproxy"];
         let ann = json!({"x-user": "ann", "x-tollgate-user": "ann"});
         let two = ["X-User: ann", "X_User: ann's boss"];
         expect(&live, &two, "ann", either(&refusing, &refused, &ann));
-        let expected = either(&refusing, &refused, &nothing);
+        // nginx drops a name with a dot by itself.
+        let expected = either(&refusing[1..], &refused, &nothing);
         expect(&live, &["X.Team: red"], "team", expected);
 
         // Envoy and Traefik remove what `Connection` names before any part of their recipe runs.

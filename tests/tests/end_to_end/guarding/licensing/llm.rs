@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 const CATALOG: &str = r#"
 meter = [{ id = "tokens" }, { id = "spend" }]
-route = [{ id = "chat", match = "POST /llm/chat/completions", llm = "openai", charge_on = "success" }]
+route = [{ id = "chat", match = "POST /llm/chat/completions", llm = "openai", charge_on = "success" }, { id = "live", match = "* /socket", llm = "openai" }]
 model = [
   { id = "small", aliases = ["small-1"], context = 8000, max_output = 5000, cost.tokens = { input = 1, output = 1 }, cost.spend = { input = 0.25, output = 2 } },
   { id = "large", feature = "large", context = 8000, max_output = 5000, cost.spend = { input = 1, output = 1 } },
@@ -248,7 +248,7 @@ fn bad_requests_cost_nothing_and_the_upstreams_secret_is_in_no_answer() {
     assert!(
         quoted
             .body
-            .contains(r#""authorization": "Bearer redacted""#),
+            .contains(r#""authorization": "Bearer redacted********""#),
         "{quoted:?}"
     );
     chat(setup.proxy, &key, r#"{"model":"small","fail":"401"}"#).problem(502);
@@ -266,6 +266,22 @@ fn bad_requests_cost_nothing_and_the_upstreams_secret_is_in_no_answer() {
         "POST /llm/chat/completions",
         &[&bearer(&key), "content-length: 67108865"],
     );
+    let (mut socket, length) = (
+        Connection::open(setup.proxy),
+        format!("content-length: {}", CHAT.len()),
+    );
+    socket
+        .send(
+            "GET /socket",
+            &[
+                &bearer(&key),
+                "connection: upgrade",
+                "upgrade: websocket",
+                &length,
+            ],
+        )
+        .write(CHAT);
+    assert!(socket.head().status == 400 && setup.upstream.requests() == 0);
     for (response, status) in [
         (chat(setup.proxy, &key, "{"), 400),
         (chat(setup.proxy, "wrong", CHAT), 401),

@@ -176,11 +176,7 @@ fn enforces_routes(name: &str, setup: &Setup, front: SocketAddr, basic: &str, fu
 
     // A URL parser would take the first segment for a host, and serve the route behind it.
     let hosted = call(front, "GET //host/v1/admin/users", basic, &[]);
-    match name {
-        // It merges the slashes for both the edge and the upstream.
-        "traefik" => assert_eq!(hosted.json()["request"], "GET /host/v1/admin/users"),
-        _ => is_refused(&hosted, 403, "insufficient_scope", "ambiguous"),
-    }
+    is_refused(&hosted, 403, "insufficient_scope", "ambiguous");
 
     // The upstream gets the path that the edge checked, without any decoding.
     let odd = "GET /v1/files/a%20b%2Fc;d?e=%2F";

@@ -238,7 +238,7 @@ fn envoy_settles_by_the_response_also_while_its_edge_shuts_down() {
     let edge = setup.edge.take().unwrap();
     edge.signal(rustix::process::Signal::TERM);
     until("the shutdown", || {
-        get(&setup.http, "/livez").is_none().then_some(())
+        std::net::TcpStream::connect(setup.proxy).err()
     });
     metered.release();
     assert_eq!(connection.response().status, 200);

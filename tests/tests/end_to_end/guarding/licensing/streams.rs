@@ -192,3 +192,29 @@ fn the_layer_settles_a_stream_as_it_runs_and_ends_it_with_its_quota() {
     let (_edge, front) = setup.start_layer(HeaderRules::default());
     is_settled_as_it_runs(&setup, front, false);
 }
+
+#[test]
+fn a_stream_ends_when_its_seat_is_released() {
+    let catalog = CATALOG.replace(r#"{ id = "kept" }"#, r#"{ id = "kept", seats = 2 }"#);
+    let mut setup = Setup::with_catalog(&(catalog + &licenses(&["kept"]))).patient();
+    setup.start_edge("user_header = 'x-user'", "");
+    let key = bearer(&setup.key("kept").1);
+    let [mut released, mut kept] = ["x-user: ann", "x-user: bob"].map(|user| {
+        let mut socket = Connection::open(setup.proxy);
+        let headers = [&key, user, "Connection: Upgrade", "Upgrade: websocket"];
+        assert_eq!(socket.send("GET /socket", &headers).head().status, 101);
+        socket
+    });
+    setup.admin(&[
+        "seat",
+        "release",
+        "ann",
+        "--license",
+        "kept",
+        "--reason",
+        "a test",
+    ]);
+    assert!(released.is_closed());
+    kept.write("ping\n");
+    assert_eq!(kept.line(), "ping");
+}

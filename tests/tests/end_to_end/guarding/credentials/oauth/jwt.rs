@@ -4,6 +4,7 @@ use super::provider::{AUDIENCE, Provider, now, with};
 use super::{
     accepted, apply, await_status, call, catalog, is_invalid, metric, start, start_layer, try_once,
 };
+use crate::guarding::client::{Connection, bearer};
 use crate::guarding::recipes::{Gateway, program};
 use crate::process::{Exit, post, run, until};
 use crate::repeats::when_available;
@@ -240,4 +241,32 @@ fn the_catalog_names_the_claims_that_hold_the_scopes() {
     until("the cached token to get its usual scopes", || {
         (call(setup.second_proxy, "GET /orders", &usual).status == 200).then_some(())
     });
+}
+
+#[test]
+fn a_stream_ends_when_its_token_expires() {
+    if tools::is_missing("oauth") {
+        return;
+    }
+    let provider = Provider::start(&[]);
+    let setup = start(&catalog(
+        &provider,
+        "[[route]]\nid = 'stream'\nmatch = 'GET /metered/a'",
+    ));
+    let (front, rs256) = (setup.second_proxy, json!({"alg": "RS256"}));
+    accepted(front, &sign(&provider, &rs256, &json!({})));
+    let token = sign(&provider, &rs256, &json!({"exp": now() + 5}));
+    let mut stream = Connection::open(front);
+    assert_eq!(
+        stream
+            .send("GET /metered/a?endless", &[&bearer(&token)])
+            .head()
+            .status,
+        200
+    );
+    assert!(stream.chunk().is_some() && stream.is_closed());
+    assert_eq!(
+        try_once(front, &token).problem(401)["reason"],
+        "credential_expired"
+    );
 }
