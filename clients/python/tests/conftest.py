@@ -52,6 +52,8 @@ def edge(tmp_path_factory):
                 admin_token=greeting["console"].split("#token=")[1],
                 ca=str(options["cwd"] / ".tollgate/tls/ca.pem"),
                 key=key["credential"],
+                create_key=lambda license: until(lambda: create_key(license)),
+                revoke=lambda key: subprocess.run([program, "key", "revoke", key, "--reason", "a test"], **options),
                 key_id=key["key"],
                 test_key=until(lambda: create_key("acme-shop", "--environment", "test"))["credential"],
                 signing=until(lambda: create_key("acme-shop", "--signing", "hmac-sha256")),

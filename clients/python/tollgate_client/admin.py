@@ -143,6 +143,10 @@ class Admin:
         body = _given(customer=customer, allow=allow, return_url=return_url)
         return cast(api.PortalLink, await self.request("POST", "/portal-sessions", body))
 
+    async def revoke_portal_sessions(self, customer: str) -> int:
+        """Signs a customer out of the portal everywhere, and returns how many sessions and links have ended."""
+        return int((await self.request("POST", "/portal-sessions/revoke", {"customer": customer}))["changed"])
+
     async def request(
         self, method: str, path: str, body: Mapping[str, object] | None = None, *, idempotency_key: str | None = None
     ) -> dict[str, Any]:

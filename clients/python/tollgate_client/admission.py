@@ -1,7 +1,7 @@
 """Asks the edge about one HTTP request, and turns the answer into an admission or a refusal."""
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import httpx
 
@@ -9,7 +9,7 @@ from .client import Client, EdgeError, EdgeUnreachable, is_problem
 from .messages import ReserveFields
 from .replies import Headers, Refusal, bad_request, encoded, rate_limit_headers, refusal
 
-# The edge's limits, less some room for the headers that the HTTP client adds.
+# The limits of an edge of any release, less some room for the headers that the HTTP client adds.
 _HEADERS_MAX = 96
 _HEADER_BYTES_MAX = 60 * 1024
 
@@ -88,6 +88,13 @@ class Admission:
 
     caller: Caller
     response_headers: Headers
+    is_private: bool = False
+    """True if the response is to be kept out of shared caches."""
+    is_free_on_failure: bool = False
+    ticket: str | None = None
+    """What the edge needs, with the response's status, if the request has no reservation and may be free."""
+    described: Headers = field(default_factory=list, repr=False)
+    """The request as the edge is asked about it."""
 
 
 async def admit(client: Client, request: HttpRequest, reserve: ReserveFields | None) -> Admission | Refusal:
@@ -109,9 +116,12 @@ async def admit(client: Client, request: HttpRequest, reserve: ReserveFields | N
     if any(not _NAME.fullmatch(name) or _CONTROL.search(value) for name, value in passed):
         return bad_request("A header of the request contains a character that is not allowed.")
     if reserve is not None:
-        return await _reserve(client, request, reserve)
+        outcome = await _reserve(client, request, reserve)
+        # The application has named the caller itself, so the request's headers may say nothing about it.
+        is_named = "credential" in reserve or "license" in reserve or "headers" in reserve
+        return outcome if isinstance(outcome, Refusal) or is_named else replace(outcome, described=passed)
 
-    answer = await client.forward_auth(passed)
+    answer = await client.begin(passed)
     if answer.status_code != 200 or answer.headers.get("tollgate-allowed") != "true":
         return _relayed(answer)
     found = {name.removeprefix("x-tollgate-"): value for name, value in answer.headers.items()}
@@ -125,7 +135,13 @@ async def admit(client: Client, request: HttpRequest, reserve: ReserveFields | N
         scopes=tuple(found.get("scopes", "").split()),
         overage=found.get("overage"),
     )
-    return Admission(caller, _selected(answer, _FOR_THE_CLIENT))
+    return Admission(
+        caller,
+        _selected(answer, _FOR_THE_CLIENT),
+        is_private="tollgate-private" in answer.headers,
+        ticket=answer.headers.get("tollgate-ticket"),
+        described=passed,
+    )
 
 
 async def _reserve(client: Client, request: HttpRequest, own: ReserveFields) -> Admission | Refusal:
@@ -166,7 +182,12 @@ async def _reserve(client: Client, request: HttpRequest, own: ReserveFields) -> 
         reserved=decision["reserved"] or {},
     )
     overage = {"x-tollgate-overage": caller.overage} if caller.overage else {}
-    return Admission(caller, encoded(rate_limit_headers(decision) | overage))
+    return Admission(
+        caller,
+        encoded(rate_limit_headers(decision) | overage),
+        is_private=decision.get("private", False),
+        is_free_on_failure=decision.get("charge_on") == "success",
+    )
 
 
 def _relayed(answer: httpx.Response) -> Refusal:

@@ -7,13 +7,12 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMappi
 from typing import Any, Literal
 from urllib.parse import quote
 
-import anyio
-
 from .admission import RESERVED, Admission, Caller, HttpRequest, admit
-from .client import Client, EdgeUnreachable, TollgateError
-from .hang_up import Message, PatientConnection, Receive, Send
+from .client import Client, EdgeUnreachable
+from .hang_up import PatientConnection, Receive, Send
 from .messages import ReserveFields
 from .replies import Refusal, refusal
+from .running import RunningRequest
 
 Scope = MutableMapping[str, Any]
 App = Callable[[Scope, Receive, Send], Awaitable[None]]
@@ -21,7 +20,6 @@ App = Callable[[Scope, Receive, Send], Awaitable[None]]
 _log = logging.getLogger("tollgate")
 _BEARER = re.compile(rb"(^|,)\s*bearer\s", re.IGNORECASE)
 _OWN_KEY = re.compile(rb"tg_(live|test)_")
-_RESPONSE_STARTS = ("http.response.start", "websocket.accept", "websocket.http.response.start")
 
 
 def caller_of(scope: Mapping[str, Any]) -> Caller:
@@ -39,6 +37,7 @@ class TollgateMiddleware:
     without an identity. `reserve` returns the fields of a reservation for a request whose cost is known only at its
     end, and None for any other. `credential_headers` are removed before the application sees the request.
     A reserved request whose usage is incomplete learns only after `hang_up_wait` seconds that its client has gone.
+    A stream or WebSocket ends when its caller is no longer accepted, which is checked every `recheck_every` seconds.
     """
 
     def __init__(
@@ -50,6 +49,7 @@ class TollgateMiddleware:
         reserve: Callable[[HttpRequest], ReserveFields | None] | None = None,
         credential_headers: Iterable[str] = ("authorization", "x-api-key"),
         hang_up_wait: float = 5.0,
+        recheck_every: float = 2.0,
     ) -> None:
         if fail not in ("closed", "open"):
             raise ValueError('`fail` must be "closed" or "open".')
@@ -57,7 +57,10 @@ class TollgateMiddleware:
             raise ValueError("`credential_headers` must be a list of names.")
         if not 0 <= hang_up_wait <= 86_400:
             raise ValueError("`hang_up_wait` must be a number of seconds from 0 to 86400.")
+        if not 0 <= recheck_every <= 86_400:
+            raise ValueError("`recheck_every` must be a number of seconds up to 86400, or 0 for never.")
         self._app = app
+        self._recheck_every = recheck_every
         self._hang_up_wait = hang_up_wait
         self._client = client
         self._fail = fail
@@ -78,17 +81,10 @@ class TollgateMiddleware:
             connection = PatientConnection(receive, send, outcome.caller, self._hang_up_wait)
             receive, send = connection.receive, connection.send
 
-        async def send_with_headers(message: Message) -> None:
-            if message["type"] in _RESPONSE_STARTS:
-                message = {**message, "headers": [*(message.get("headers") or ()), *outcome.response_headers]}
-            await send(message)
-
+        running = RunningRequest(self._client, outcome, send)
         visible = [header for header in request.headers if not self._is_hidden(*header, outcome.caller)]
-        headers = visible + outcome.caller.headers()
-        try:
-            await self._app({**scope, "headers": headers, "tollgate": outcome.caller}, receive, send_with_headers)
-        finally:
-            await self._settle(outcome.caller)
+        admitted = {**scope, "headers": visible + outcome.caller.headers(), "tollgate": outcome.caller}
+        await running.run(lambda: self._app(admitted, receive, running.send), self._recheck_every)
 
     async def _decide(self, request: HttpRequest) -> Admission | Refusal:
         try:
@@ -106,16 +102,6 @@ class TollgateMiddleware:
         if caller.customer is None and not caller.failed_open and not _OWN_KEY.search(value):
             is_credential = False
         return bool(is_credential or RESERVED.match(name))
-
-    async def _settle(self, caller: Caller) -> None:
-        if caller.reservation is None:
-            return
-        # A request that was cancelled must be settled too. The client's time limits still apply.
-        with anyio.CancelScope(shield=True):
-            try:
-                await self._client.settle(caller.reservation, caller.usage)
-            except TollgateError as error:
-                _log.warning("A reservation could not be settled, and is left to expire. %s", error)
 
 
 def _describe(scope: Scope) -> HttpRequest:

@@ -113,6 +113,22 @@ class Client:
         """Asks `/v1/auth` as a gateway does, and returns the answer whatever its status is."""
         return await self._send("/v1/auth", None, headers)
 
+    async def begin(self, headers: Sequence[tuple[bytes, bytes]]) -> httpx.Response:
+        """Works like `forward_auth`. If the answer has a `Tollgate-Ticket`, pass that to `finish`."""
+        return await self._send("/v1/auth?settles", None, headers)
+
+    async def finish(self, ticket: str, status: int) -> None:
+        """Tells the edge the status of a request whose route is charged only on success."""
+        response = await self._send("/v1/auth/finish", dict(ticket=ticket, status=status), ())
+        if not response.is_success:
+            raise EdgeError(response)
+
+    async def recheck(self, headers: Sequence[tuple[bytes, bytes]]) -> str | None:
+        """The reason why the caller of a running request is no longer accepted, if there is one."""
+        response = await self._send("/v1/auth/recheck", None, headers)
+        is_refused = response.status_code in (401, 402, 403)
+        return str(response.headers["x-tollgate-reason"]) if is_refused and is_problem(response) else None
+
     async def aclose(self) -> None:
         """Closes the connections to the edge."""
         await self._http.aclose()

@@ -84,6 +84,10 @@ class Reserved(Decision):
 
     reserved: dict[str, int] | None
     reservation: str | None
+    charge_on: NotRequired[str]
+    """This is `success` if a request that fails is to be released."""
+    private: NotRequired[bool]
+    """True if the response is to be kept out of shared caches."""
 
 
 class Extended(TypedDict):

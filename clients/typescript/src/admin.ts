@@ -128,6 +128,11 @@ export class Admin {
     return this.request('POST', '/portal-sessions', { ...options, customer });
   }
 
+  /** Signs a customer out of the portal everywhere, and returns how many sessions and links have ended. */
+  async revokePortalSessions(customer: string): Promise<number> {
+    return (await this.request<{ changed: number }>('POST', '/portal-sessions/revoke', { customer })).changed;
+  }
+
   /** Makes any other call. `path` is the part after `/admin/v1`. */
   async request<T>(method: string, path: string, body?: object, idempotencyKey?: string): Promise<T> {
     const headers = new Headers({ authorization: `Bearer ${this.#token}`, 'content-type': 'application/json' });

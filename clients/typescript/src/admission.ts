@@ -4,7 +4,7 @@ import { EdgeError, EdgeUnreachable, isProblem, type Client, type HeaderList, ty
 import type { Costs, Environment, ReserveFields } from './messages.js';
 import { badRequest, rateLimitHeaders, refusal } from './replies.js';
 
-// The edge's limits, less some room for the headers that fetch adds.
+// The limits of an edge of any release, less some room for the headers that fetch adds.
 const HEADERS_MAX = 90;
 const HEADER_BYTES_MAX = 60 * 1024;
 
@@ -71,6 +71,8 @@ export interface MiddlewareOptions {
   credentialHeaders?: string[];
   /** How long a handler may still report its usage after its client has gone. The default is 5000. */
   hangUpWaitMs?: number;
+  /** How often the caller of a stream is checked again. The default is 2000, and 0 means never. */
+  recheckEveryMs?: number;
   /** Receives warnings, which never contain a key. The default is `console.warn`. */
   warn?: (message: string) => void;
 }
@@ -81,6 +83,13 @@ export interface Admission {
   responseHeaders: HeaderList;
   /** When the caller's reservation expires unless it is extended, on the clock of `performance.now`. */
   expiresAt?: number;
+  /** True if the response is to be kept out of shared caches. */
+  isPrivate?: boolean;
+  isFreeOnFailure?: boolean;
+  /** What the edge needs, with the response's status, if the request has no reservation and may be free. */
+  ticket?: string | null;
+  /** The request as the edge is asked about it. */
+  described?: HeaderList;
 }
 
 /** The callers of admitted requests, by the framework's request object. */
@@ -104,6 +113,7 @@ export function awaitsUsage({ reservation, reserved, usage }: Caller): boolean {
 /** The part of the middleware that does not depend on the framework. */
 export class Gate {
   readonly hangUpWaitMs: number;
+  readonly #recheckEveryMs: number;
   readonly #options: MiddlewareOptions;
   readonly #credentialHeaders: string[];
 
@@ -111,7 +121,10 @@ export class Gate {
     if (!options.client) throw new TypeError('`client` is missing.');
     if (![undefined, 'closed', 'open'].includes(options.fail))
       throw new TypeError('`fail` must be "closed" or "open".');
-    const { hangUpWaitMs = 5000 } = options;
+    const { hangUpWaitMs = 5000, recheckEveryMs = 2000 } = options;
+    if (!(recheckEveryMs >= 0 && recheckEveryMs <= 86_400_000))
+      throw new TypeError('`recheckEveryMs` must be a number from 0 to 86400000.');
+    this.#recheckEveryMs = recheckEveryMs;
     if (!(hangUpWaitMs >= 0 && hangUpWaitMs <= 86_400_000))
       throw new TypeError('`hangUpWaitMs` must be a number from 0 to 86400000.');
     this.hangUpWaitMs = hangUpWaitMs;
@@ -134,7 +147,10 @@ export class Gate {
     }
     const fields = reserve?.(request);
     try {
-      return fields ? await reserved(client, request, fields) : authorized(await client.forwardAuth(passed));
+      const outcome = fields ? await reserved(client, request, fields) : authorized(await client.begin(passed));
+      // If the application has named the caller itself, the request's headers may say nothing about it.
+      const isNamed = (fields?.credential ?? fields?.license ?? fields?.headers) !== undefined;
+      return 'caller' in outcome && !isNamed ? { ...outcome, described: passed } : outcome;
     } catch (error) {
       if (!(error instanceof EdgeUnreachable)) throw error;
       this.#warn(`A request could not be checked, and fails ${fail}. ${error.message}`);
@@ -151,10 +167,31 @@ export class Gate {
     return RESERVED.test(name) || (isCredential && this.#credentialHeaders.includes(name));
   }
 
-  /** Settles the caller's reservation, if it has one. It never fails. */
-  async settle(caller: Caller): Promise<void> {
+  /** Calls `end` if the caller is no longer accepted while `isStreaming` holds. Returns what stops that. */
+  watch({ caller, described }: Admission, isStreaming: () => boolean, end: (error: Error) => void): () => void {
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let isStopped = !(this.#recheckEveryMs && caller.customer);
+    const look = async () => {
+      // A stream goes on while no edge answers.
+      const reason = described && isStreaming() && (await this.#options.client.recheck(described).catch(() => null));
+      if (isStopped) return;
+      if (reason) end(new Error(`Tollgate ended the response, for the reason ${reason}.`));
+      else timer = setTimeout(look, this.#recheckEveryMs);
+    };
+    if (!isStopped) timer = setTimeout(look, this.#recheckEveryMs);
+    return () => {
+      isStopped = true;
+      clearTimeout(timer);
+    };
+  }
+
+  /** Settles the request, if it holds anything. `status` is 0 if the client left first. It never fails. */
+  async settle({ caller, ticket, isFreeOnFailure }: Admission, status: number): Promise<void> {
+    const { client } = this.#options;
     try {
-      if (caller.reservation) await this.#options.client.settle(caller.reservation, caller.usage);
+      if (ticket) await client.finish(ticket, status);
+      else if (caller.reservation && isFreeOnFailure && status >= 400) await client.release(caller.reservation);
+      else if (caller.reservation) await client.settle(caller.reservation, caller.usage);
     } catch (error) {
       this.#warn(`A reservation could not be settled, and is left to expire. ${(error as Error).message}`);
     }
@@ -163,6 +200,12 @@ export class Gate {
   #warn(message: string): void {
     (this.#options.warn ?? console.warn)(`tollgate: ${message}`);
   }
+}
+
+/** A value of Cache-Control that has `private`, unless the handler has decided itself what shared caches may do. */
+export function privately(own: string): string {
+  if (/(^|,)\s*((private|public|no-store)\s*(,|$)|s-maxage=)/i.test(own)) return own;
+  return own ? `${own}, private` : 'private';
 }
 
 /** The X-Tollgate-* headers that a gateway would give the handler. */
@@ -211,7 +254,12 @@ function authorized(answer: Reply): Admission | Reply {
     scopes: read('scopes')?.split(' ') ?? [],
     overage: read('overage'),
   });
-  return { caller, responseHeaders: [...answer.headers].filter(([name]) => FOR_THE_CLIENT.test(name)) };
+  return {
+    caller,
+    responseHeaders: [...answer.headers].filter(([name]) => FOR_THE_CLIENT.test(name)),
+    isPrivate: answer.headers.has('tollgate-private'),
+    ticket: answer.headers.get('tollgate-ticket'),
+  };
 }
 
 async function reserved(client: Client, request: HttpRequest, own: ReserveFields): Promise<Admission | Reply> {
@@ -251,7 +299,8 @@ async function reserved(client: Client, request: HttpRequest, own: ReserveFields
   if (overage) responseHeaders.push(['x-tollgate-overage', overage]);
   const held = { reservation, reserved: decision.reserved ?? {} };
   const caller = newCaller({ customer, license, plan, environment, overage, user: own.user ?? null, ...held });
-  return { caller, responseHeaders, expiresAt };
+  const isFreeOnFailure = decision.charge_on === 'success';
+  return { caller, responseHeaders, expiresAt, isPrivate: decision.private, isFreeOnFailure };
 }
 
 function relayed(answer: Reply): Reply {

@@ -130,6 +130,24 @@ export class Client {
     return this.#send('/v1/auth', { headers });
   }
 
+  /** Works like `forwardAuth`. If the answer has a `Tollgate-Ticket`, pass that to `finish`. */
+  begin(headers: HeaderList): Promise<Reply> {
+    return this.#send('/v1/auth?settles', { headers });
+  }
+
+  /** Tells the edge the status of a request whose route is charged only on success. */
+  async finish(ticket: string, status: number): Promise<void> {
+    const [headers, body] = [{ 'content-type': 'application/json' }, JSON.stringify({ ticket, status })];
+    const reply = await this.#send('/v1/auth/finish', { method: 'POST', headers, body });
+    if (reply.status !== 204) throw new EdgeError(reply);
+  }
+
+  /** The reason why the caller of a running request is no longer accepted, if there is one. */
+  async recheck(headers: HeaderList): Promise<string | null> {
+    const reply = await this.#send('/v1/auth/recheck', { headers });
+    return [401, 402, 403].includes(reply.status) ? reply.headers.get('x-tollgate-reason') : null;
+  }
+
   async #postAgain<T>(path: string, body: object, idempotencyKey?: string): Promise<T> {
     const headers: Record<string, string> = idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey };
     const deadline = performance.now() + this.#repeatForMs;

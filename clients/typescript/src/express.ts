@@ -1,7 +1,7 @@
 // Middleware for Express 4 and 5.
 
 import type { Request, RequestHandler, Response } from 'express';
-import { awaitsUsage, callers, Gate, identityHeaders, type MiddlewareOptions } from './admission.js';
+import { awaitsUsage, callers, Gate, identityHeaders, privately, type MiddlewareOptions } from './admission.js';
 import type { HeaderList } from './client.js';
 
 // A reservation that has expired counts in full, so it is settled at least this long before.
@@ -39,22 +39,54 @@ async function guard(gate: Gate, request: Request, response: Response): Promise<
   }
 
   const { caller, responseHeaders, expiresAt = 0 } = outcome;
-  if (caller.reservation) {
-    const settle = () => {
-      const waitMs = Math.min(gate.hangUpWaitMs, expiresAt - EXPIRY_MARGIN_MS - performance.now());
-      const isAwaited = () => awaitsUsage(caller);
-      const waiting = isAbandoned(request, response) ? finished(response, waitMs, isAwaited) : Promise.resolve();
-      void waiting.then(() => gate.settle(caller));
-    };
-    // The client may have hung up already, so that there is no event to wait for.
-    if (response.closed) settle();
-    else response.once('close', settle);
-  }
+  let isEnded = false;
+  const stopWatching = gate.watch(
+    outcome,
+    () => response.headersSent && !response.writableEnded,
+    (error) => {
+      isEnded = true;
+      response.destroy(error);
+    },
+  );
+  const settle = () => {
+    stopWatching();
+    const waitMs = Math.min(gate.hangUpWaitMs, expiresAt - EXPIRY_MARGIN_MS - performance.now());
+    const hasClientLeft = isAbandoned(request, response);
+    // A response that the handler breaks off has failed, but what a client leaves is charged.
+    const hasFailed = !response.writableEnded && !hasClientLeft && !isEnded;
+    const status = hasFailed ? 500 : response.headersSent ? response.statusCode : 0;
+    const mayReport = hasClientLeft && caller.reservation;
+    const waiting = mayReport ? finished(response, waitMs, () => awaitsUsage(caller)) : Promise.resolve();
+    void waiting.then(() => gate.settle(outcome, status));
+  };
+  // The client may have hung up already, so that there is no event to wait for.
+  if (response.closed) settle();
+  else response.once('close', settle);
+  if (outcome.isPrivate) keepPrivate(response);
   callers.set(request, caller);
   const hidden = new Set(headers.filter(([name, value]) => gate.hides(name, value, caller)).map(([name]) => name));
   replaceHeaders(request, hidden, headers, identityHeaders(caller));
   for (const [name, value] of responseHeaders) response.setHeader(name, value);
   return true;
+}
+
+/** Adds `private` to the response's Cache-Control when its headers are written. */
+function keepPrivate(response: Response): void {
+  const original = response.writeHead.bind(response) as (...parts: unknown[]) => Response;
+  response.writeHead = (...parts: unknown[]) => {
+    const isCaching = (name: unknown) => String(name).toLowerCase() === 'cache-control';
+    response.setHeader('cache-control', privately(String(response.getHeader('cache-control') ?? '')));
+    // Headers that are passed here replace those that were set before.
+    const edited = parts.map((part) => {
+      if (Array.isArray(part)) {
+        return part.map((value, at) => (at % 2 === 1 && isCaching(part[at - 1]) ? privately(String(value)) : value));
+      }
+      if (typeof part !== 'object' || part === null) return part;
+      const entries = Object.entries(part);
+      return Object.fromEntries(entries.map(([name, value]) => [name, isCaching(name) ? privately(String(value)) : value]));
+    });
+    return original(...edited);
+  };
 }
 
 /** True if a closed response was given up by its client, and was neither ended nor destroyed by the server. */

@@ -1,6 +1,6 @@
 // Middleware for handlers that take a Request and return a Response, such as Hono's `app.fetch`.
 
-import { awaitsUsage, callers, Gate, identityHeaders, type MiddlewareOptions } from './admission.js';
+import { awaitsUsage, callers, Gate, identityHeaders, privately, type MiddlewareOptions } from './admission.js';
 
 /** The options of `withTollgate`. `Rest` is what the server passes to a handler after the request. */
 export interface FetchOptions<Rest extends unknown[]> extends MiddlewareOptions {
@@ -38,15 +38,20 @@ export function withTollgate<Rest extends unknown[]>(
     let settling: Promise<void> | undefined;
     const isAwaited = () => awaitsUsage(caller);
     const { signal, release } = heldBack(request.signal, gate.hangUpWaitMs, isAwaited);
-    const settle = () => {
+    let status = 0;
+    let stopWatching: (() => void) | undefined;
+    const settle = (hasFailed = false) => {
       release();
-      return (settling ??= gate.settle(caller));
+      stopWatching?.();
+      // A client that hangs up makes the handler fail too, and must not get its request for free.
+      return (settling ??= gate.settle(outcome, hasFailed && !request.signal.aborted ? 500 : status));
     };
     try {
       const visible = headers.filter(([name, value]) => !gate.hides(name, value, caller));
       const admitted = new Request(request, { headers: [...visible, ...identityHeaders(caller)], signal });
       callers.set(admitted, caller);
       const response = await handler(admitted, ...rest);
+      if (!request.signal.aborted) status = response.status;
       const hangUp = async (reader: Reader, reason: unknown) => {
         await readOn(reader, gate.hangUpWaitMs, isAwaited);
         // Cancelling may wait for work that only the signal stops.
@@ -55,8 +60,9 @@ export function withTollgate<Rest extends unknown[]>(
         await settle();
       };
       // Nobody reads the body of a response to HEAD, or to a client that has hung up.
-      const body = caller.reservation && request.method !== 'HEAD' ? response.body : null;
-      if (body && request.signal.aborted) {
+      const isHeld = Boolean(caller.reservation ?? outcome.ticket);
+      const body = caller.customer && request.method !== 'HEAD' ? response.body : null;
+      if (body && isHeld && request.signal.aborted) {
         await hangUp(body.getReader(), request.signal.reason);
         return new Response(null, response);
       }
@@ -64,11 +70,13 @@ export function withTollgate<Rest extends unknown[]>(
       // A response that accepts a WebSocket cannot be copied.
       if (response.status < 200) return response;
       // The response is copied because its headers may be immutable.
-      const copy = new Response(body ? watched(body, settle, hangUp) : response.body, response);
+      const onRead = (end: (error: Error) => void) => (stopWatching ??= gate.watch(outcome, () => !settling, end));
+      const copy = new Response(body ? watched(body, settle, hangUp, onRead) : response.body, response);
+      if (outcome.isPrivate) copy.headers.set('cache-control', privately(copy.headers.get('cache-control') ?? ''));
       for (const [name, value] of responseHeaders) copy.headers.set(name, value);
       return copy;
     } catch (error) {
-      await settle();
+      await settle(true);
       throw error;
     }
   };
@@ -116,16 +124,26 @@ async function readOn(reader: Reader, waitMs: number, isAwaited: () => boolean):
   }
 }
 
-/** Passes a body on. It calls `onEnd` when the body ends or fails, and `onCancel` when the client has gone. */
+/**
+ * Passes a body on. It calls `onEnd` when the body ends or fails, and `onCancel` when the client has gone. `onRead` is
+ * given the means to cut the body off.
+ */
 function watched(
   body: ReadableStream<Uint8Array>,
-  onEnd: () => Promise<void>,
+  onEnd: (hasFailed?: boolean) => Promise<void>,
   onCancel: (reader: Reader, reason: unknown) => Promise<void>,
+  onRead: (end: (error: Error) => void) => void,
 ): ReadableStream<Uint8Array> {
   const reader = body.getReader();
   let isCancelled = false;
   return new ReadableStream({
     async pull(controller) {
+      onRead((error) => {
+        if (isCancelled) return;
+        isCancelled = true;
+        controller.error(error);
+        void onCancel(reader, error);
+      });
       try {
         const { done, value } = await reader.read();
         if (isCancelled) return;
@@ -134,7 +152,7 @@ function watched(
         await onEnd();
         controller.close();
       } catch (error) {
-        await onEnd();
+        await onEnd(!isCancelled);
         throw error;
       }
     },

@@ -77,6 +77,10 @@ export interface Decision {
 export interface Reserved extends Decision {
   reserved: Costs | null;
   reservation: string | null;
+  /** This is `success` if a request that fails is to be released. */
+  charge_on?: string;
+  /** True if the response is to be kept out of shared caches. */
+  private?: boolean;
 }
 
 /** The answer to an extension, with the units that are held now. */

@@ -61,6 +61,9 @@ function expressApi(express, options) {
     callerOf(request).usage.tokens = 3;
     throw new Error('The handler failed.');
   });
+  api.get('/job/:status', (request, response) => {
+    response.writeHead(Number(request.params.status), { 'Cache-Control': 'max-age=60' }).end('done');
+  });
   api.use((request, response) => {
     const { headers, rawHeaders, headersDistinct, body } = request;
     response.json({ caller: callerOf(request), headers, rawHeaders, headersDistinct, body });
@@ -93,6 +96,7 @@ function honoApi(options) {
     callerOf(c.req.raw).usage.tokens = 3;
     throw new Error('The handler failed.');
   });
+  api.get('/job/:status', (c) => c.text('done', Number(c.req.param('status')), { 'Cache-Control': 'max-age=60' }));
   api.all('*', async (c) => c.json({ caller: callerOf(c.req.raw), headers: c.req.header(), body: await c.req.text() }));
   const clientIp = (_, env) => env.incoming.socket.remoteAddress;
   return getRequestListener(
@@ -459,5 +463,36 @@ for (const [what, options, reported, expected] of [
       return new Response(null);
     });
     if (expected) assert.deepEqual(await settled(), expected);
+  });
+}
+
+for (const [name, build] of Object.entries(frameworks)) {
+  test(`${name}: a failure is free and a success is private`, async (t) => {
+    for (const reserve of [undefined, always]) {
+      const client = new Watched();
+      for (const method of ['finish', 'release']) {
+        client[method] = async (...parts) => client.settled.push(await Client.prototype[method].apply(client, parts));
+      }
+      const url = await serve(t, build({ client, reserve }));
+      const own = { 'x-api-key': (await edge.createKey('acme-jobs')).credential };
+      for (const [before, status] of [500, 404, 200].entries()) {
+        const response = await ask(url, `/api/job/${status}`, own);
+        assert.deepEqual([response.status, response.headers['cache-control']], [status, 'max-age=60, private']);
+        await until(() => client.settled.length > before);
+      }
+      assert.equal((await ask(url, '/api/job/200', own)).status, 429);
+    }
+  });
+
+  test(`${name}: a stream ends when its key is revoked`, async (t) => {
+    const url = await serve(t, build({ client: new Watched(), recheckEveryMs: 50 }));
+    const own = await edge.createKey('acme-shop');
+    const response = await until(async () => {
+      const answer = await fetch(`${url}/api/chat/endless`, { headers: { 'x-api-key': own.credential } });
+      return answer.ok && answer;
+    });
+    edge.revoke(own.key);
+    // Hono's server writes the error into the body, and Express closes the connection.
+    assert.match(await response.text().catch((error) => error.message), /credential_revoked|terminated/);
   });
 }

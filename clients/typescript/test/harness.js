@@ -55,7 +55,9 @@ export async function startEdge() {
   const { credential: key, key: keyId } = await createKey('acme-shop');
   const signing = await createKey('acme-shop', '--signing', 'hmac-sha256');
   const { credential: testKey } = await createKey('acme-shop', '--environment', 'test');
-  return { url, admin, key, keyId, testKey, signing, suspended: (await createKey('acme-suspended')).credential };
+  const { credential: suspended } = await createKey('acme-suspended');
+  const revoke = (id) => spawnSync(program, ['key', 'revoke', id, '--reason', 'a test'], options);
+  return { url, admin, key, keyId, testKey, signing, suspended, createKey, revoke };
 }
 
 /** Serves a listener until the test ends, and returns its URL. */
