@@ -628,6 +628,12 @@ const BY_HAND: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "fuzz",
+        shows: "the parsers survive five minutes of fuzzing each (needs a C++ compiler)",
+        program: "fuzz/run",
+        ..CARGO
+    },
+    Step {
         name: "figures",
         shows: "what leases cost, and how far a quota is used before anybody is refused; takes minutes",
         // Without the core's assertions, which go through whole books: processor time is among the figures.
