@@ -2,6 +2,7 @@
 
 import asyncio
 
+import anyio
 import httpx
 import pytest
 from conftest import DEADLINE, until
@@ -11,6 +12,8 @@ from test_asgi import HTTP, always, ask, open_socket
 from websockets.exceptions import ConnectionClosed
 
 from tollgate_client import Client, TollgateMiddleware
+from tollgate_client.admission import Admission, Caller
+from tollgate_client.rechecks import Rechecks
 
 
 class Counting(Client):
@@ -27,6 +30,14 @@ class Counting(Client):
 def application(client, **options):
     api = FastAPI()
     api.add_middleware(TollgateMiddleware, client=client, recheck_every=0.05, **options)
+
+    @api.get("/api/job/broken")
+    def broken():
+        def words():
+            yield "one\n"
+            raise FileNotFoundError
+
+        return StreamingResponse(words())
 
     @api.get("/api/job/{status}")
     def job(status: int, caching: str = "max-age=60"):
@@ -55,8 +66,11 @@ def test_a_failure_is_free_and_a_success_is_private(edge, serve, reserve):
     client = Counting(edge.url, timeout=DEADLINE)
     api = f"http://{serve(application(client, reserve=reserve))}/api/job"
     key = {"X-API-Key": edge.create_key("acme-jobs")["credential"]}
+    with pytest.raises(httpx.RemoteProtocolError):
+        ask(f"{api}/broken", key)
+    until(lambda: client.ended == 1)
     for number, (path, status, caching) in enumerate(
-        [("0", 500, None), ("404?caching=public", 404, "public"), ("200", 200, "max-age=60, private")], 1
+        [("0", 500, None), ("404?caching=public", 404, "public"), ("200", 200, "max-age=60, private")], 2
     ):
         response = ask(f"{api}/{path}", key)
         assert (response.status_code, response.headers.get("cache-control")) == (status, caching)
@@ -77,3 +91,22 @@ def test_streams_end_when_their_key_is_revoked(edge, serve):
             next(lines)
     with pytest.raises(ConnectionClosed, match="credential_revoked"):
         socket.recv(DEADLINE)
+
+
+def test_the_streams_of_one_key_share_their_rechecks():
+    class Refusing:
+        asked = 0
+
+        async def recheck(self, headers):
+            self.asked += 1
+            return "credential_revoked"
+
+    async def watch_all(client):
+        rechecks, responding = Rechecks(client, 0.5), anyio.Event()
+        responding.set()
+        admission = Admission(Caller(customer="acme"), [], described=[(b"x-api-key", b"a")])
+        return await asyncio.gather(*(rechecks.refusal(admission, responding) for _ in range(200)))
+
+    client = Refusing()
+    assert set(asyncio.run(watch_all(client))) == {"credential_revoked"}
+    assert client.asked < 20

@@ -11,6 +11,7 @@ from .admission import RESERVED, Admission, Caller, HttpRequest, admit
 from .client import Client, EdgeUnreachable
 from .hang_up import PatientConnection, Receive, Send
 from .messages import ReserveFields
+from .rechecks import Rechecks
 from .replies import Refusal, refusal
 from .running import RunningRequest
 
@@ -60,7 +61,7 @@ class TollgateMiddleware:
         if not 0 <= recheck_every <= 86_400:
             raise ValueError("`recheck_every` must be a number of seconds up to 86400, or 0 for never.")
         self._app = app
-        self._recheck_every = recheck_every
+        self._rechecks = Rechecks(client, recheck_every) if recheck_every else None
         self._hang_up_wait = hang_up_wait
         self._client = client
         self._fail = fail
@@ -84,7 +85,7 @@ class TollgateMiddleware:
         running = RunningRequest(self._client, outcome, send)
         visible = [header for header in request.headers if not self._is_hidden(*header, outcome.caller)]
         admitted = {**scope, "headers": visible + outcome.caller.headers(), "tollgate": outcome.caller}
-        await running.run(lambda: self._app(admitted, receive, running.send), self._recheck_every)
+        await running.run(lambda: self._app(admitted, receive, running.send), self._rechecks)
 
     async def _decide(self, request: HttpRequest) -> Admission | Refusal:
         try:

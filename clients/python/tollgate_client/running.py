@@ -9,6 +9,7 @@ import anyio
 from .admission import Admission
 from .client import Client, TollgateError
 from .hang_up import Message, Send
+from .rechecks import Rechecks
 from .replies import Headers
 
 _log = logging.getLogger("tollgate")
@@ -29,7 +30,8 @@ class RunningRequest:
         self._send = send
         # The edge takes 0 for a client that left before the response, which is charged.
         self._status = 0
-        self._is_streaming = False
+        self._responding = anyio.Event()
+        self._has_hung_up = False
         self._is_complete = False
         self._ended_for: str | None = None
 
@@ -38,20 +40,27 @@ class RunningRequest:
         if self._ended_for is not None:
             raise StreamEnded(f"Tollgate ended the response, for the reason {self._ended_for}.")
         if message["type"] in _RESPONSE_STARTS:
-            self._status, self._is_streaming = message.get("status", 101), True
+            self._status = message.get("status", 101)
+            self._responding.set()
             message = {**message, "headers": self._completed(list(message.get("headers") or ()))}
-        elif message["type"] == "websocket.close" or (message["type"].endswith(".body") and not message.get("more_body")):
+        elif message["type"] == "websocket.close" or (
+            message["type"].endswith(".body") and not message.get("more_body")
+        ):
             # A WebSocket that is closed before it is accepted gets a 403.
-            self._status, self._is_streaming, self._is_complete = self._status or 403, False, True
-        await self._send(message)
+            self._status, self._is_complete = self._status or 403, True
+        try:
+            await self._send(message)
+        except OSError:
+            self._has_hung_up = True
+            raise
 
-    async def run(self, serve: Callable[[], Awaitable[None]], recheck_every: float) -> None:
+    async def run(self, serve: Callable[[], Awaitable[None]], rechecks: Rechecks | None) -> None:
         """Runs the application until it ends or its caller is no longer accepted, and settles the request."""
         failure: Exception | None = None
         try:
             async with anyio.create_task_group() as group:
-                if recheck_every and self._admission.caller.customer and self._admission.described:
-                    group.start_soon(self._watch, recheck_every, group.cancel_scope)
+                if rechecks and self._admission.caller.customer and self._admission.described:
+                    group.start_soon(self._watch, rechecks, group.cancel_scope)
                 try:
                     await serve()
                 except Exception as error:
@@ -75,21 +84,16 @@ class RunningRequest:
         is_private = self._admission.is_private and self._status != 101 and not is_decided
         return headers + self._admission.response_headers + ([(b"cache-control", b"private")] if is_private else [])
 
-    async def _watch(self, interval: float, scope: anyio.CancelScope) -> None:
-        while not self._is_complete:
-            await anyio.sleep(interval)
-            try:
-                reason = await self._client.recheck(self._admission.described) if self._is_streaming else None
-            except TollgateError:
-                continue
-            if reason is not None and self._is_streaming:
-                self._ended_for = reason
-                scope.cancel()
+    async def _watch(self, rechecks: Rechecks, scope: anyio.CancelScope) -> None:
+        reason = await rechecks.refusal(self._admission, self._responding)
+        if not self._is_complete:
+            self._ended_for = reason
+            scope.cancel()
 
     async def _settle(self, failure: Exception | None) -> None:
         admission, caller = self._admission, self._admission.caller
         # A client that hangs up makes the application fail too, and must not get its request for free.
-        is_hang_up = isinstance(failure, OSError) and self._status or type(failure).__name__.endswith("Disconnect")
+        is_hang_up = self._has_hung_up or type(failure).__name__.endswith("Disconnect")
         has_failed = failure is not None and not (is_hang_up or self._is_complete or self._ended_for)
         status = 500 if has_failed and self._status != 101 else self._status
         try:

@@ -2,6 +2,7 @@
 
 import { EdgeError, EdgeUnreachable, isProblem, type Client, type HeaderList, type Reply } from './client.js';
 import type { Costs, Environment, ReserveFields } from './messages.js';
+import { Rechecks } from './rechecks.js';
 import { badRequest, rateLimitHeaders, refusal } from './replies.js';
 
 // The limits of an edge of any release, less some room for the headers that fetch adds.
@@ -113,7 +114,7 @@ export function awaitsUsage({ reservation, reserved, usage }: Caller): boolean {
 /** The part of the middleware that does not depend on the framework. */
 export class Gate {
   readonly hangUpWaitMs: number;
-  readonly #recheckEveryMs: number;
+  readonly #rechecks: Rechecks | null;
   readonly #options: MiddlewareOptions;
   readonly #credentialHeaders: string[];
 
@@ -124,7 +125,7 @@ export class Gate {
     const { hangUpWaitMs = 5000, recheckEveryMs = 2000 } = options;
     if (!(recheckEveryMs >= 0 && recheckEveryMs <= 86_400_000))
       throw new TypeError('`recheckEveryMs` must be a number from 0 to 86400000.');
-    this.#recheckEveryMs = recheckEveryMs;
+    this.#rechecks = recheckEveryMs ? new Rechecks(options.client, recheckEveryMs) : null;
     if (!(hangUpWaitMs >= 0 && hangUpWaitMs <= 86_400_000))
       throw new TypeError('`hangUpWaitMs` must be a number from 0 to 86400000.');
     this.hangUpWaitMs = hangUpWaitMs;
@@ -169,20 +170,10 @@ export class Gate {
 
   /** Calls `end` if the caller is no longer accepted while `isStreaming` holds. Returns what stops that. */
   watch({ caller, described }: Admission, isStreaming: () => boolean, end: (error: Error) => void): () => void {
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    let isStopped = !(this.#recheckEveryMs && caller.customer);
-    const look = async () => {
-      // A stream goes on while no edge answers.
-      const reason = described && isStreaming() && (await this.#options.client.recheck(described).catch(() => null));
-      if (isStopped) return;
-      if (reason) end(new Error(`Tollgate ended the response, for the reason ${reason}.`));
-      else timer = setTimeout(look, this.#recheckEveryMs);
-    };
-    if (!isStopped) timer = setTimeout(look, this.#recheckEveryMs);
-    return () => {
-      isStopped = true;
-      clearTimeout(timer);
-    };
+    if (!(this.#rechecks && caller.customer && described)) return () => undefined;
+    return this.#rechecks.watch(`${caller.license} ${caller.key} ${caller.user}`, described, isStreaming, (reason) =>
+      end(new Error(`Tollgate ended the response, for the reason ${reason}.`)),
+    );
   }
 
   /** Settles the request, if it holds anything. `status` is 0 if the client left first. It never fails. */
