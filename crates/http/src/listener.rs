@@ -33,8 +33,6 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How often a full listener looks for idle connections, and a stopping one for busy ones.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
-/// How long the port of a listener that [stays open](ListenerLimits::stays_open) is closed before it stops.
-const CLOSED_MAX: Duration = Duration::from_secs(1);
 /// The shortest time between two warnings that a listener is full.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -301,40 +299,33 @@ impl<H: FnMut(AcceptedConnection) -> F, F: Future<Output = ()> + Send + 'static>
     /// Closes the port, and waits for the connections. Returns how many are left at the deadline.
     async fn drain(&mut self, tcp: TcpListener, deadline: Instant) -> usize {
         drop((tcp, self.waiting.take()));
-        closed(&mut self.stop_present(), deadline).await
+        let mut present = self.stop_present();
+        closed(|| present.count(), deadline).await
     }
 
-    /// Serves new connections until the present ones have closed, and closes the port only then. If one of
-    /// the new ones turns out to take long too, the port is opened again.
-    async fn drain_while_open(&mut self, mut tcp: TcpListener, deadline: Instant) -> usize {
+    /// Serves new connections until the present ones have closed, and closes the port only then. The requests
+    /// that came meanwhile get the same time to finish, but the port does not stay closed for a WebSocket.
+    async fn drain_while_open(&mut self, tcp: TcpListener, deadline: Instant) -> usize {
         let mut earlier = self.stop_present();
-        loop {
-            self.accept_until(&tcp, async {
-                closed(&mut earlier, deadline).await;
-            })
-            .await;
-            let cut_off = earlier.count();
-            earlier.close_all();
-            drop((tcp, self.waiting.take()));
-            earlier = self.stop_present();
-            let soon = Instant::now() + CLOSED_MAX.min(self.limits.drain_timeout);
-            let left = closed(&mut earlier, soon).await;
-            if left == 0 || Instant::now() >= deadline {
-                return cut_off + left;
-            }
-            tcp = match listen(self.address) {
-                Ok(tcp) => tcp,
-                // Another process has taken over.
-                Err(_) => return closed(&mut earlier, deadline).await,
-            };
-        }
+        self.accept_until(&tcp, async {
+            closed(|| earlier.count(), deadline).await;
+        })
+        .await;
+        let cut_off = earlier.count();
+        earlier.close_all();
+        drop((tcp, self.waiting.take()));
+        let (later, deadline) = (
+            self.stop_present(),
+            Instant::now() + self.limits.drain_timeout,
+        );
+        cut_off + closed(|| later.count_without_upgraded(), deadline).await
     }
 }
 
-/// Waits until these connections have closed, and returns how many are left at the deadline.
-async fn closed(occupants: &mut Occupants, deadline: Instant) -> usize {
-    while occupants.count() > 0 && timeout_at(deadline, sleep(LOOK_INTERVAL)).await.is_ok() {}
-    occupants.count()
+/// Waits until no connection is `open`, and returns how many are left at the deadline.
+async fn closed(mut open: impl FnMut() -> usize, deadline: Instant) -> usize {
+    while open() > 0 && timeout_at(deadline, sleep(LOOK_INTERVAL)).await.is_ok() {}
+    open()
 }
 
 #[cfg(test)]

@@ -5,18 +5,38 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 /// A new connection has this long to begin a request before it may have to give way.
 const GRACE: Duration = Duration::from_secs(2);
+/// One whose last request has ended has this long to send the answer.
+const ANSWER_GRACE: Duration = Duration::from_millis(250);
 
-/// Counts the running requests of one connection.
-#[derive(Clone, Default)]
-pub struct Presence(Arc<AtomicUsize>);
+/// Tells whether one connection is in use.
+#[derive(Clone)]
+pub struct Presence(Arc<Mutex<Use>>);
+
+struct Use {
+    running: usize,
+    /// Until then it does not give way even if it is idle.
+    kept_until: Instant,
+}
+
+fn lock(state: &Mutex<Use>) -> MutexGuard<'_, Use> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Default for Presence {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(Use {
+            running: 0,
+            kept_until: Instant::now() + GRACE,
+        })))
+    }
+}
 
 /// Keeps a connection from being closed to make room, until it is dropped.
 pub struct Busy(Presence);
@@ -25,21 +45,22 @@ impl Presence {
     /// Marks the connection as busy.
     #[must_use]
     pub fn busy(&self) -> Busy {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        lock(&self.0).running += 1;
         Busy(self.clone())
     }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::Relaxed);
+        let mut state = lock(&self.0.0);
+        state.running -= 1;
+        state.kept_until = Instant::now() + ANSWER_GRACE;
     }
 }
 
 struct Occupant {
     network: IpAddr,
-    since: Instant,
-    running: Weak<AtomicUsize>,
+    state: Weak<Mutex<Use>>,
     task: AbortHandle,
 }
 
@@ -60,16 +81,20 @@ impl Occupants {
                 IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
                 address => address,
             },
-            since: Instant::now(),
-            running: Arc::downgrade(&presence.0),
+            state: Arc::downgrade(&presence.0),
             task,
         });
     }
 
     /// The number of connections that are still open.
     pub(crate) fn count(&mut self) -> usize {
-        self.all.retain(|it| it.running.strong_count() > 0);
+        self.all.retain(|it| it.state.strong_count() > 0);
         self.all.len()
+    }
+
+    /// The same without those that have left HTTP, such as WebSockets. Their task has ended.
+    pub(crate) fn count_without_upgraded(&self) -> usize {
+        self.all.iter().filter(|it| !it.task.is_finished()).count()
     }
 
     pub(crate) fn close_all(&self) {
@@ -84,20 +109,23 @@ impl Occupants {
         for occupant in &self.all {
             *counts.entry(occupant.network).or_default() += 1;
         }
-        let is_idle = |it: &&Occupant| {
-            it.running
-                .upgrade()
-                .is_some_and(|it| it.load(Ordering::Relaxed) == 0)
-        };
-        let idle = || self.all.iter().filter(is_idle);
-        let (highest, largest) = idle().map(|it| (counts[&it.network], it.network)).max()?;
-        let gives_way =
-            |it: &&Occupant| 2 * counts[&it.network] > highest && it.since.elapsed() >= GRACE;
-        let closed = idle()
-            .filter(gives_way)
-            .take(most)
-            .map(|it| it.task.abort())
-            .count();
+        let idle = self.all.iter().filter_map(|it| {
+            let state = it.state.upgrade()?;
+            let Use {
+                running,
+                kept_until,
+            } = *lock(&state);
+            (running == 0).then_some((it, kept_until))
+        });
+        let (idle, now) = (Vec::from_iter(idle), Instant::now());
+        let (highest, largest) = idle
+            .iter()
+            .map(|(it, _)| (counts[&it.network], it.network))
+            .max()?;
+        let giving_way = idle
+            .iter()
+            .filter(|(it, kept_until)| 2 * counts[&it.network] > highest && now >= *kept_until);
+        let closed = giving_way.take(most).map(|(it, _)| it.task.abort()).count();
         (closed > 0).then_some((closed, largest))
     }
 }

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tollgate_core::model::account::{Name, network};
 use tollgate_edge::Request;
 
@@ -41,12 +42,15 @@ pub(crate) struct Room {
 struct RoomState {
     used: usize,
     holders: HashMap<Holder, Held>,
+    released: Arc<Notify>,
 }
 
 #[derive(Default)]
 struct Held {
     amount: usize,
     released: Arc<Notify>,
+    /// When it last gave up on getting more.
+    gave_up_at: Option<Instant>,
 }
 
 /// A part of a [`Room`], which is given back when this is dropped.
@@ -60,8 +64,10 @@ pub(crate) struct Portion {
 pub(crate) struct NoRoom {
     /// What the holder has already.
     pub(crate) held: usize,
-    /// Is told when the holder gives some of that back.
-    pub(crate) released: Option<Arc<Notify>>,
+    /// Is told when the holder gives some of that back, or when anybody does if the holder has nothing.
+    pub(crate) released: Arc<Notify>,
+    /// See [`Portion::give_up`].
+    pub(crate) gave_up_at: Option<Instant>,
 }
 
 impl Room {
@@ -100,6 +106,7 @@ impl RoomState {
         self.used -= amount;
         held.amount -= amount;
         held.released.notify_one();
+        self.released.notify_one();
         if held.amount == 0 {
             held.released.notify_waiters();
             self.holders.remove(holder);
@@ -119,12 +126,23 @@ impl Portion {
         let held = own.map_or(0, |it| it.amount);
         let free = self.room.capacity.saturating_sub(state.used + more);
         if held + more > self.room.holder_max.min(TIMES_FREE_MAX * free) {
-            let released = own.map(|it| it.released.clone());
-            return Err(NoRoom { held, released });
+            let released = own.map_or(&state.released, |it| &it.released).clone();
+            return Err(NoRoom {
+                held,
+                released,
+                gave_up_at: own.and_then(|it| it.gave_up_at),
+            });
         }
         state.add(&self.holder, more);
         self.amount = amount;
         Ok(())
+    }
+
+    /// Notes that the holder has done without more.
+    pub(crate) fn give_up(self) {
+        if let Some(held) = self.room.state().holders.get_mut(&self.holder) {
+            held.gave_up_at = Some(Instant::now());
+        }
     }
 
     /// Counts the portion against somebody else, once it is known whose it is.

@@ -5,6 +5,7 @@
 use super::room::{Holder, NoRoom, Portion, Room};
 use crate::problem::{self, Problem};
 use crate::rare_warning::RareWarning;
+use http::{HeaderValue, header};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -31,19 +32,26 @@ pub(crate) struct Slot {
 impl SlotWanted {
     pub(super) async fn take(&self, holder: Holder) -> Result<Slot, Problem> {
         let (mut portion, mut deadline) = (self.room.portion(holder.clone()), None);
-        while let Err(NoRoom { held, released }) = portion.grow_to(1) {
+        let busy = self.connection.busy();
+        while let Err(NoRoom {
+            held,
+            released,
+            gave_up_at,
+        }) = portion.grow_to(1)
+        {
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + WAIT_MAX);
-            let Some(released) = released else {
-                return Err(refusal(&holder, held));
-            };
-            if Instant::now() >= deadline {
+            // A waiting request holds a connection, so those of a caller that keeps being refused do not wait.
+            let is_vain =
+                Instant::now() >= deadline || gave_up_at.is_some_and(|it| it.elapsed() < WAIT_MAX);
+            if is_vain {
+                portion.give_up();
                 return Err(refusal(&holder, held));
             }
             let _ = timeout_at(deadline, released.notified()).await;
         }
         Ok(Slot {
             portion,
-            _busy: self.connection.busy(),
+            _busy: busy,
         })
     }
 }
@@ -56,5 +64,10 @@ fn refusal(holder: &Holder, held: usize) -> Problem {
             "a caller has as many running requests as the proxy allows; a higher limit on open files gives more"
         );
     }
-    problem::no_room(held, "running requests")
+    let mut problem = problem::no_room(held, "running requests");
+    // This frees the connection at once. HTTP/2 leaves the header out.
+    problem
+        .headers_mut()
+        .insert(header::CONNECTION, HeaderValue::from_static("close"));
+    problem
 }

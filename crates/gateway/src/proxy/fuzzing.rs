@@ -60,7 +60,9 @@ pub fn llm_request(choice: u8, body: &[u8]) {
         serde_json::from_str::<Value>(&forwarded).unwrap();
     }
     if let Ok(again) = request.rewrite(forwarded.as_bytes()) {
-        assert_eq!(again, forwarded);
+        // The order of the keys may differ.
+        let parse = |it: &str| serde_json::from_str::<Value>(it).ok();
+        assert_eq!(parse(&again), parse(&forwarded));
     }
 }
 

@@ -34,6 +34,7 @@ fn one_customer_uses_up_each_bound_in_turn_while_another_is_served() {
         greedy,
         modest,
     };
+    tollgate_gateway::raise_open_file_limit();
     // This leaves the proxy 50 connections.
     start_with_limit(&mut customers.setup, "-n 512", "idle_timeout = '1h'");
     for bound in [
@@ -141,6 +142,12 @@ fn running_requests(customers: &Customers) {
             .status(),
         200
     );
+    // If each of these held a connection for two seconds, everybody else would wait for minutes.
+    let _surplus = [(); 1000].map(|()| {
+        let mut connection = Connection::of_stranger(&setup.upstream.runtime, setup.proxy);
+        connection.send("GET /metered/a?endless", &[&bearer(greedy)]);
+        connection
+    });
     customers.other_is_served();
     let billed = until("the usage", || {
         Some(setup.billed("greedy")).filter(|it| *it >= 37)

@@ -7,6 +7,7 @@ use crate::process::{Exit, PROGRAM, Process, get, run, until};
 use rustix::process::Signal;
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
+use std::time::Instant;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -88,7 +89,7 @@ fn a_single_proxy_serves_on_while_a_websocket_keeps_it_from_stopping(
     setup: &mut Setup,
     license: &str,
 ) {
-    setup.start_edge("drain_timeout = \"2m\"", "");
+    setup.start_edge("drain_timeout = \"10m\"", "");
     let (key, mut socket) = (bearer(&setup.key(license).1), Connection::open(setup.proxy));
     let headers = [&key, "Connection: Upgrade", "Upgrade: websocket"];
     assert_eq!(socket.send("GET /socket", &headers).head().status, 101);
@@ -100,9 +101,31 @@ fn a_single_proxy_serves_on_while_a_websocket_keeps_it_from_stopping(
     }
     socket.write("ping\n");
     assert_eq!(socket.line(), "ping");
+
+    // The port then stays closed while a later request finishes, and not for a later WebSocket.
+    let (mut later_socket, mut later) =
+        (Connection::open(setup.proxy), Connection::open(setup.proxy));
+    assert_eq!(
+        later_socket.send("GET /socket", &headers).head().status,
+        101
+    );
+    assert_eq!(
+        later.send("GET /metered/a?late", &[&key]).head().status,
+        200
+    );
     drop(socket);
+    until("the port to close", || {
+        TcpStream::connect(setup.proxy).err()
+    });
+    let closed_at = Instant::now();
+    until("two seconds", || {
+        assert!(TcpStream::connect(setup.proxy).is_err());
+        (closed_at.elapsed().as_secs() >= 2).then_some(())
+    });
+    setup.upstream.metered.release();
+    assert_eq!(std::iter::from_fn(|| later.chunk()).count(), 2);
     edge.must_end_cleanly();
-    assert_eq!(setup.billed(license), 21);
+    assert_eq!(setup.billed(license), 23);
 }
 
 fn a_request_that_never_ends_is_cut_off_after_the_drain_timeout(setup: &mut Setup, license: &str) {

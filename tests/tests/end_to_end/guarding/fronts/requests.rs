@@ -94,6 +94,15 @@ pub(super) fn the_api_gets_underscores_and_double_slashes(front: &mut Front) {
     assert_eq!(response.status, 200, "{response:?}");
     assert_eq!(response.json()["request"], "GET /fetch/https://a.test/b");
     assert_eq!(response.json()["headers"]["tenant_id"], "7");
+    let response = request(
+        front.address(),
+        &format!("GET /?a=1;b=2&key={}", front.key),
+        &[TENANT],
+    );
+    assert!(
+        response.json()["request"].to_string().contains("a=1;b=2"),
+        "{response:?}"
+    );
 }
 
 pub(super) fn a_required_header_cannot_be_dropped_on_the_way(front: &mut Front) {

@@ -5,7 +5,7 @@ import type { Content } from './dom.js';
 /** Opens a page. The result is called at every refresh, and reads and describes the page's content. */
 export type Page = (refresh: () => void, id: string) => () => Promise<Content>;
 
-export interface Me { role: string; person: string; method: string; principal: string }
+export interface Me { role: string; person: string; holder?: string | null; method: string; principal: string }
 
 export interface StatedCalendar { time_zone: { name: string } | null; billing_day: number | null }
 
@@ -192,6 +192,7 @@ export interface Change {
   approver_roles: string[];
   author: string;
   person: string;
+  holder?: string | null;
   reason: string;
   created_ms: number;
   expires_ms: number;

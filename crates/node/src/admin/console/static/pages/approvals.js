@@ -106,6 +106,7 @@ async function review(id, refresh) {
   ], 'wide');
 }
 
+/** @param {Change} change */
 function requester({ holder, person }) {
   return holder ? `${holder}, with a token from ${person}` : person;
 }
