@@ -268,6 +268,12 @@ impl SimulatedEdge {
         })
     }
 
+    /// The longest round trip that the edge has believed in.
+    #[must_use]
+    pub fn longest_round_trip_ms(&self) -> u64 {
+        self.driver.cells().1.counts().longest_round_trip_ms
+    }
+
     /// The shares that are valid now.
     pub fn shares(&self) -> impl Iterator<Item = (&AccountId, ShareReading)> {
         self.driver.cells().1.cells().filter_map(|(account, cell)| {

@@ -19,8 +19,19 @@ pub const CONTACT_TTL_MS: u64 = 5000;
 /// How long a node's confirmation is valid, counted from when the node requested it.
 pub const CONFIRMATION_TTL_MS: u64 = 2000;
 
-/// How long an edge may use the answer to an ask, from the sending of the ask.
+/// How long an edge near its cluster may use the answer to an ask, from the sending of the ask. See
+/// [`patience_ms`] for one that is far away.
 pub const ASK_TTL_MS: u64 = 300;
+
+/// A longer round trip does not make any wait longer.
+const ROUND_TRIP_MS_MAX: u64 = 1000;
+
+/// How long to wait for an answer over a link with this round trip, if `nearby_ms` is enough on a short
+/// one. There is time for the question or the answer to be lost once.
+#[must_use]
+pub fn patience_ms(nearby_ms: u64, round_trip_ms: u64) -> u64 {
+    nearby_ms.max(round_trip_ms.min(ROUND_TRIP_MS_MAX).saturating_mul(3))
+}
 
 /// The interval at which demand is measured. While checks are waiting, demand is also reported and
 /// limits are divided at this interval.

@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::Name;
-use tollgate_core::model::share::ASK_TTL_MS;
 use tollgate_core::model::tariff::Stage;
 
 /// How many requests each shadow limit would have refused, by plan and limit. The catalog bounds
@@ -147,7 +146,11 @@ impl PrincipalCache {
         let acquired = match (reserved_at, attempt.operation) {
             (Some(Mono(at)), operation) => {
                 // An issuer may have taken its units as long ago as its grant is valid.
-                let age_ms = if granted.is_empty() { 0 } else { ASK_TTL_MS };
+                let age_ms = if granted.is_empty() {
+                    0
+                } else {
+                    attempt.granted_within_ms.into()
+                };
                 let paid = (
                     charge.without(bypassed.waived),
                     Mono(at.saturating_sub(age_ms)),

@@ -102,6 +102,8 @@ pub(crate) struct Attempt<'v> {
     pub(crate) visitor: Option<&'v Visitor>,
     /// The rates whose issuers have granted this request its units. They are not charged here.
     pub(crate) granted: LimitMask,
+    /// How long ago, at most, those issuers took the units.
+    pub(crate) granted_within_ms: u16,
     /// The limits on which an earlier attempt has already counted this request as demand.
     pub(crate) demanded: LimitMask,
     /// The shadow limits that are skipped, because their issuers refused or did not answer in time.
@@ -116,6 +118,7 @@ impl Attempt<'_> {
             operation,
             visitor: None,
             granted: LimitMask::NONE,
+            granted_within_ms: 0,
             demanded: LimitMask::NONE,
             waived: LimitMask::NONE,
             shadowed: None,
@@ -196,6 +199,8 @@ pub(crate) struct PrincipalCache {
     pub(crate) recent_refusals: recent_refusals::RecentRefusals,
     pub(crate) counts: Counts,
     pub(crate) touched: touched::Touched,
+    /// The round trip to the most distant node. Only the driver writes it.
+    pub(crate) round_trip_ms: AtomicU64,
     /// True from the first session until the edge stops.
     open: AtomicBool,
     /// When a node last confirmed the cache, in ms of the edge's clock, or 0 if none has.
@@ -237,6 +242,7 @@ impl PrincipalCache {
             shadow_counts: ShadowCounts::default(),
             seats: SeatCache::new(),
             counts: Counts::new(),
+            round_trip_ms: AtomicU64::new(0),
             touched: touched::Touched::default(),
             open: AtomicBool::new(false),
             fresh_at: AtomicU64::new(0),

@@ -27,6 +27,7 @@ mod callers;
 mod calls;
 mod catalog;
 mod closing;
+mod distance;
 mod estimates;
 mod interface;
 pub(crate) mod journal;
@@ -56,6 +57,7 @@ use callers::{Callers, Context};
 use calls::Calls;
 use catalog::CatalogView;
 use closing::{ClosingStep, GracefulClose};
+use distance::Distance;
 use estimates::EstimateQuestions;
 use journal::{JournalEntry, JournalError, Kept};
 use keepalives::Keepalives;
@@ -90,6 +92,7 @@ pub(crate) struct Driver {
     cache: Arc<PrincipalCache>,
     links: Links,
     keepalives: Keepalives,
+    distance: Distance,
     catalog: CatalogView,
     session: OwnSession,
     callers: Callers,
@@ -125,6 +128,7 @@ impl Driver {
         Self {
             links: Links::new(config, kept.as_ref(), cache.clone()),
             keepalives: Keepalives::new(ms(config.keepalive), cache.clone()),
+            distance: Distance::new(ms(config.cold_deadline)),
             catalog: CatalogView::new(cache.clone()),
             callers: Callers::new(cache.clone()),
             leases: Leases::new(cache.clone()),
@@ -345,7 +349,11 @@ impl Driver {
                 self.rates.handle_first_shares(now, from, &first.shares);
                 self.handle_message(now, from, NodeMessage::Estimates(Tagged(first.estimates)));
             }
-            NodeMessage::Standing(standing) => self.rates.handle_standing(now, from, &standing),
+            NodeMessage::Standing(standing) => {
+                self.rates.handle_standing(now, from, &standing);
+                self.distance
+                    .note(&self.cache, self.rates.sharer().round_trip_ms());
+            }
             NodeMessage::Shares(shares) => self.rates.handle_shares(now, from, &shares),
             NodeMessage::NoRoom(no_room) => {
                 let is_current = self.session.boot() == Some(no_room.boot);

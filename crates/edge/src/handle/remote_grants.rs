@@ -12,7 +12,6 @@ use futures_channel::oneshot;
 use tollgate_core::base::ids::{AskNo, Units};
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::AccountId;
-use tollgate_core::model::share::ASK_TTL_MS;
 
 /// A grant from the issuer of one rate.
 pub(crate) struct RemoteGrant {
@@ -88,8 +87,8 @@ impl<'a> RemoteGrants<'a> {
     }
 
     /// Returns the expired grants to their issuers, and names the rates that still have one.
-    pub(crate) fn valid(&mut self, now: Mono) -> LimitMask {
-        self.give_back(|grant| now.since_ms(grant.asked_at) >= ASK_TTL_MS);
+    pub(crate) fn valid(&mut self, now: Mono, ttl_ms: u16) -> LimitMask {
+        self.give_back(|grant| now.since_ms(grant.asked_at) >= ttl_ms.into());
         let mut granted = LimitMask::NONE;
         self.held.iter().for_each(|grant| granted.add(grant.limit));
         granted

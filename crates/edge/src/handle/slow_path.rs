@@ -12,10 +12,11 @@ use crate::driver::DriverReply;
 use crate::principal::LimitMask;
 use crate::shell::time::{self, Instant};
 use futures_channel::oneshot;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::catalog::Allowance;
-use tollgate_core::model::share::DIVIDE_MS;
+use tollgate_core::model::share::{ASK_TTL_MS, DIVIDE_MS, patience_ms};
 use tollgate_core::shares::sharer::Refused;
 
 /// The pause between attempts while the edge is not ready.
@@ -24,10 +25,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// How long one request waits in all for the units of shadow limits.
 const SHADOW_WAIT: Duration = Duration::from_millis(100);
 
-/// How long a request waits for a permit while all of them are in use. A running request may end
-/// meanwhile, and other edges report within this time that theirs have.
-const FULL_WAIT: Duration = Duration::from_millis(DIVIDE_MS);
-/// How often a request that has waited that long looks whether the permits are all in use.
+/// How often a request that has waited for [`Edge::full_wait`] looks whether the permits are all in use.
 const FULL_POLL: Duration = Duration::from_millis(25);
 
 impl Edge {
@@ -119,7 +117,8 @@ impl Edge {
                     .await;
                 let mut reply = match (&lacking, permits) {
                     (Some((cell, _)), Some(permits)) if shadow.is_empty() => {
-                        let full = *full_deadline.get_or_insert_with(|| time::now() + FULL_WAIT);
+                        let full =
+                            *full_deadline.get_or_insert_with(|| time::now() + self.full_wait());
                         self.wait_for_permit(woken, (cell, permits), (full, until))
                             .await
                     }
@@ -200,7 +199,9 @@ impl Edge {
                 self.refresh_estimates(request, visitor.as_ref()).await;
             }
             // Try again even without a reply, because the units may have arrived anyway.
-            attempt.granted = grants.valid(self.clock.now());
+            let ttl_ms = patience_ms(ASK_TTL_MS, self.round_trip_ms());
+            attempt.granted_within_ms = u16::try_from(ttl_ms).unwrap_or(u16::MAX);
+            attempt.granted = grants.valid(self.clock.now(), attempt.granted_within_ms);
             let attempt = attempt.by(visitor.as_ref());
             (decision, miss) = match self.attempt(request, attempt) {
                 (decision, None, acquired) => return (decision, acquired),
@@ -234,6 +235,17 @@ impl Edge {
         }
         self.cache.count(decision.reason());
         (decision, Acquired::Nothing)
+    }
+
+    fn round_trip_ms(&self) -> u64 {
+        self.cache.round_trip_ms.load(Ordering::Relaxed)
+    }
+
+    /// How long a request waits for a permit while all of them are in use. A running request may end
+    /// meanwhile, and other edges report within this time that theirs have.
+    fn full_wait(&self) -> Duration {
+        // The question goes through the issuer to another edge and back, which doubles the way.
+        Duration::from_millis(patience_ms(DIVIDE_MS, 2 * self.round_trip_ms()))
     }
 
     /// Waits for the driver's reply until `deadline`. From `full_deadline` on, it refuses the request

@@ -109,8 +109,9 @@ pub enum Input {
         /// The protocol version of the edge that asks.
         protocol: u16,
     },
-    /// A keepalive from this boot, with its mark. The clock was read after its frame was received.
-    Keepalive(Received, Boot, u64),
+    /// A keepalive from this boot, with its mark and its connection's round trip. The clock was read after
+    /// its frame was received.
+    Keepalive(Received, Boot, u64, Duration),
     /// See [`Demand`].
     Demand(Demand),
     /// See [`EstimateAsks`].
@@ -501,7 +502,11 @@ impl IssuerTask {
                 }
                 Input::Position(reply) => self.issuer.handle_position(now, &ledger, &reply),
                 Input::Release(slots) => self.issuer.release(now, &ledger, slots),
-                Input::Keepalive(received, boot, sent_mark) => {
+                Input::Keepalive(received, boot, sent_mark, round_trip) => {
+                    self.issuer.handle_round_trip(
+                        boot,
+                        u64::try_from(round_trip.as_millis()).unwrap_or(u64::MAX),
+                    );
                     let mut standing = None;
                     self.divide(&ledger, |divider, _, view| {
                         standing = divider.handle_keepalive(received, view, boot, sent_mark);

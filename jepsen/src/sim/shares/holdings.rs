@@ -52,10 +52,14 @@ impl World {
         let has_rate = check.wants.rate > 0 && limits.rate > 0;
         let has_permit = check.wants.permit && limits.permits > 0;
         let is_in_contact = edge.is_in_contact(now);
+        let round_trip_ms = edge
+            .process
+            .as_ref()
+            .map_or(0, |it| it.longest_round_trip_ms());
         let mut passed_at = None;
         for ask in grants.iter().filter(|_| has_rate) {
             let owner = self.scenario.shares.owner(check);
-            passed_at = passed_at.max(self.watch.follow(now, owner, *ask));
+            passed_at = passed_at.max(self.watch.follow(now, owner, *ask, round_trip_ms));
             self.reach(Situation::IssuerAsked);
         }
         let uses_share = has_permit || (has_rate && passed_at.is_none());

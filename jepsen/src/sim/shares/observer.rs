@@ -254,7 +254,7 @@ impl Observer {
     }
 
     /// An edge lets a single check pass on its issuer's word.
-    pub(crate) fn follow(&mut self, now: Time, ask: (Boot, AskNo)) {
+    pub(crate) fn follow(&mut self, now: Time, ask: (Boot, AskNo), round_trip: Time) {
         let decision = self.decisions.get_mut(&ask);
         let (at, units, again) = match decision {
             Some(Decision { at, units, used }) => (*at, *units, std::mem::replace(used, true)),
@@ -265,7 +265,9 @@ impl Observer {
         self.check("answer used once", !again, || {
             format!("{ask:?} passed again")
         });
-        self.check("answer in time", now <= at + ASKED, || {
+        // A distant edge has three round trips, by a clock that may be slow.
+        let distant = 3 * round_trip.min(SECOND) * 101 / 100 + 2 * MS;
+        self.check("answer in time", now <= at + ASKED.max(distant), || {
             format!("{ask:?} passed {} us after the decision", now - at)
         });
     }

@@ -69,6 +69,7 @@ impl Watch {
         now: u64,
         (customer, user): Owner,
         ask: (Boot, AskNo),
+        round_trip_ms: u64,
     ) -> Option<u64> {
         let (observer, decided) = (
             &mut self.customers[customer][user],
@@ -77,7 +78,7 @@ impl Watch {
         if let Some(at) = decided {
             observer.decide(at * MS, ask, 0);
         }
-        observer.follow(now * MS, ask);
+        observer.follow(now * MS, ask, round_trip_ms * MS);
         decided
     }
 

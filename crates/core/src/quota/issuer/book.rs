@@ -20,13 +20,14 @@ use crate::base::ids::{Boot, Epoch, LeaseNo, Units};
 use crate::base::time::Mono;
 use crate::ledger::accounts::Row;
 use crate::model::account::AccountId;
+use crate::model::share::patience_ms;
 use crate::planted::planted;
 use crate::protocol::command::PositionLine;
 use crate::protocol::message::{HELD_PART, Held, LeaseLine};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a recall waits for answers. It is also the shortest pause between two recalls.
+/// How long a recall waits for the answers of edges that are near. It is also the shortest pause between two recalls.
 const RECALL_WAIT_MS: u64 = 300;
 /// The pause between two recalls of an account if nothing was granted in between.
 const RECALL_PAUSE_MS: u64 = 1000;
@@ -235,13 +236,25 @@ impl RecallState {
 
     /// Ends the running recall if every edge has answered or disconnected, or if it has timed out.
     /// Returns true if a recall is still running.
-    pub(super) fn end(&mut self, now: Mono, connected: &BTreeSet<Boot>) -> bool {
+    pub(super) fn end(
+        &mut self,
+        now: Mono,
+        connected: &BTreeSet<Boot>,
+        round_trips_ms: &BTreeMap<Boot, u64>,
+    ) -> bool {
         let Some(recall) = &mut self.open else {
             return false;
         };
         recall.unanswered.retain(|boot| connected.contains(boot));
         let waited_ms = self.sent_at.map_or(0, |sent_at| now.since_ms(sent_at));
-        if !recall.unanswered.is_empty() && waited_ms < RECALL_WAIT_MS {
+        let is_awaited = |boot| {
+            waited_ms
+                < patience_ms(
+                    RECALL_WAIT_MS,
+                    round_trips_ms.get(boot).copied().unwrap_or(0),
+                )
+        };
+        if recall.unanswered.iter().any(is_awaited) {
             return true;
         }
         self.pause_ms = match (recall.brought || !self.in_hand.is_empty(), self.pause_ms) {

@@ -127,6 +127,8 @@ pub struct Issuer {
     boot: Boot,
     slots: BTreeMap<Slot, SlotBook>,
     connected: BTreeSet<Boot>,
+    /// The round trips to the connected edges, as far as they are known.
+    round_trips_ms: BTreeMap<Boot, u64>,
     /// The connected edges that speak edge protocol 1.
     outdated: BTreeSet<Boot>,
     /// When the node began to accept connections. It is `None` once the wait for edges is over.
@@ -177,6 +179,7 @@ impl Issuer {
             boot,
             slots: BTreeMap::new(),
             connected: BTreeSet::new(),
+            round_trips_ms: BTreeMap::new(),
             outdated: BTreeSet::new(),
             listens_since: None,
             busy: BTreeSet::new(),
@@ -257,6 +260,13 @@ impl Issuer {
         }
     }
 
+    /// Notes how far away a connected edge is, so that a recall waits long enough for it.
+    pub fn handle_round_trip(&mut self, boot: Boot, ms: u64) {
+        if self.connected.contains(&boot) {
+            self.round_trips_ms.insert(boot, ms);
+        }
+    }
+
     /// Notes that a connected edge speaks edge protocol 1. It is not asked about accounts whose ids
     /// it cannot decode, and cannot hold their units.
     pub fn handle_outdated(&mut self, boot: Boot) {
@@ -273,6 +283,7 @@ impl Issuer {
     /// units.
     pub fn handle_disconnected(&mut self, boot: Boot) {
         self.connected.remove(&boot);
+        self.round_trips_ms.remove(&boot);
         self.outdated.remove(&boot);
         self.rounds.note_disconnected(self.connected.is_empty());
     }

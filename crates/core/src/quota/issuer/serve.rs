@@ -223,7 +223,7 @@ impl Issuer {
             return;
         };
         book.recall.soon = false;
-        if book.recall.end(now, &self.connected) {
+        if book.recall.end(now, &self.connected, &self.round_trips_ms) {
             return;
         }
         // An account without a limit needs no recall, because it is answered with `no_limit`.

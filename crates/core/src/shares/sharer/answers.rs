@@ -180,7 +180,8 @@ impl<C: SharerCell> Sharer<C> {
             let row = state.and_then(|state| state.rows.get_mut(&account));
             let is_of_permits = row.as_ref().is_some_and(|row| row.cell.in_use().is_some());
             let answers = row.as_ref().is_some_and(|row| {
-                row.ask_queue.were_answered(now) && row.ask_queue.was_crowded_out(now, ask)
+                row.ask_queue.were_answered(now, self.asks.ttl_ms())
+                    && row.ask_queue.was_crowded_out(now, ask)
             });
             let was_asked = row.as_ref().is_some_and(|row| row.ask_queue.was_asked(ask));
             // If the edge has a share, or earlier checks were short of units, the cause is a

@@ -1,7 +1,7 @@
 //! [`WaitingChecks`] tracks the checks that found their cell empty and wait for the issuer.
 //!
 //! For a rate, each check asks the issuer's central bucket. An answer is used once, and only within
-//! [`ASK_TTL_MS`] of when the check began to wait.
+//! [`WaitingChecks::ttl_ms`] of when the check began to wait.
 //!
 //! [`AskQueue`] keeps abuse cheap for the cluster. An account may have several asks in flight while
 //! they succeed, and otherwise only one. After a refusal it sends none until the retry time. The
@@ -11,7 +11,7 @@
 use crate::base::ids::{AskNo, Rev, Slot, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
-use crate::model::share::ASK_TTL_MS;
+use crate::model::share::{ASK_TTL_MS, patience_ms};
 use crate::planted::planted;
 use crate::protocol::message::{ASKS_MAX, AskAnswer};
 use std::collections::BTreeMap;
@@ -75,9 +75,14 @@ pub(super) struct WaitingChecks {
     last: AskNo,
     /// The lowest number has waited longest.
     waiting: BTreeMap<AskNo, WaitingCheck>,
+    pub(super) round_trip_ms: u64,
 }
 
 impl WaitingChecks {
+    pub(super) fn ttl_ms(&self) -> u64 {
+        patience_ms(ASK_TTL_MS, self.round_trip_ms)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -116,7 +121,7 @@ impl WaitingChecks {
         rev: impl FnOnce(&AccountId) -> Rev,
     ) -> Option<(AccountId, AskEnd)> {
         let waiting = self.waiting.get(&answer.number)?;
-        if now.since_ms(waiting.since) >= ASK_TTL_MS {
+        if now.since_ms(waiting.since) >= self.ttl_ms() {
             return None;
         }
         let end = match answer.retry_ms {
@@ -142,8 +147,8 @@ impl WaitingChecks {
 
     /// Removes the next check that has timed out.
     pub(super) fn expire(&mut self, now: Mono) -> Option<(AskNo, AccountId)> {
-        let first = self.waiting.first_entry()?;
-        if now.since_ms(first.get().since) < ASK_TTL_MS {
+        let (ttl_ms, first) = (self.ttl_ms(), self.waiting.first_entry()?);
+        if now.since_ms(first.get().since) < ttl_ms {
             return None;
         }
         let (number, waiting) = first.remove_entry();
@@ -259,9 +264,9 @@ impl AskQueue {
     }
 
     /// True if the issuer answered any ask during the wait of a check that times out now.
-    pub(super) fn were_answered(&self, now: Mono) -> bool {
+    pub(super) fn were_answered(&self, now: Mono, ttl_ms: u64) -> bool {
         self.answered_at
-            .is_some_and(|at| now.since_ms(at) <= ASK_TTL_MS)
+            .is_some_and(|at| now.since_ms(at) <= ttl_ms)
     }
 
     /// True if a check had to queue while the issuer was short of units.

@@ -33,6 +33,8 @@ pub(super) struct NodeContact {
     pub(super) number: ContactNo,
     until: Mono,
     drift: DriftCheck,
+    /// The round trips of the last keepalives, the newest first.
+    round_trips_ms: [Option<u64>; 4],
 }
 
 impl NodeContact {
@@ -42,7 +44,13 @@ impl NodeContact {
             number: ContactNo(0),
             until: Mono(0),
             drift: DriftCheck::default(),
+            round_trips_ms: [None; 4],
         }
+    }
+
+    /// The shortest of the last round trips, because a single slow answer says nothing about the distance.
+    pub(super) fn round_trip_ms(&self) -> Option<u64> {
+        self.round_trips_ms.into_iter().flatten().min()
     }
 
     /// When the contact expires, or `None` if it has expired.
@@ -57,6 +65,8 @@ impl NodeContact {
         if standing.contact < self.number || sent > now {
             return Heard::Nothing;
         }
+        self.round_trips_ms.rotate_right(1);
+        self.round_trips_ms[0] = Some(now.since_ms(sent));
         if standing.contact > self.number {
             self.number = standing.contact;
             self.until = Mono(0);

@@ -5,7 +5,7 @@ use super::{Sharer, SharerCell};
 use crate::base::ids::{AskNo, Rev};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
-use crate::model::share::{ASK_TTL_MS, DIVIDE_MS};
+use crate::model::share::DIVIDE_MS;
 use crate::planted::planted;
 use crate::protocol::message::{Ask, DemandLine};
 
@@ -125,7 +125,7 @@ impl<C: SharerCell> Sharer<C> {
         };
         while let Some((number, cost)) = row.ask_queue.next() {
             let waited_ms = self.asks.waited_ms(now, number);
-            if waited_ms >= ASK_TTL_MS {
+            if waited_ms >= self.asks.ttl_ms() {
                 // The check is about to end, and could not use an answer.
                 continue;
             }

@@ -104,7 +104,7 @@ pub enum SharerOutput {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Want {
     /// The check waits for [`SharerOutput::Asked`] with this number, for at most
-    /// [`crate::model::share::ASK_TTL_MS`].
+    /// [`Sharer::ask_ttl_ms`].
     Waits(AskNo),
     /// The limit has too few units.
     Refused(Refused),
@@ -124,6 +124,8 @@ pub struct SharerStats {
     /// Times that a node's clock or this edge's clock stopped, as on a paused machine. This should
     /// raise an alarm.
     pub clocks_differed: u64,
+    /// The highest value that [`Sharer::round_trip_ms`] has had.
+    pub longest_round_trip_ms: u64,
 }
 
 /// The state machine that holds one edge's shares of rates and permits. `C` is the driver's cell
@@ -183,6 +185,18 @@ impl<C: SharerCell> Sharer<C> {
     #[must_use]
     pub fn counts(&self) -> SharerStats {
         self.counts
+    }
+
+    /// The round trip to the most distant node that this edge is in contact with.
+    #[must_use]
+    pub fn round_trip_ms(&self) -> u64 {
+        self.asks.round_trip_ms
+    }
+
+    /// How long a check waits for the answer to an ask.
+    #[must_use]
+    pub fn ask_ttl_ms(&self) -> u64 {
+        self.asks.ttl_ms()
     }
 
     /// The cell of an account, if it is open here.
@@ -365,6 +379,15 @@ impl<C: SharerCell> Sharer<C> {
                     self.contacts.clear();
                 }
             }
+        }
+        let living = self
+            .contacts
+            .values()
+            .filter(|it| it.lives_until(now).is_some());
+        if let Some(round_trip_ms) = living.filter_map(NodeContact::round_trip_ms).max() {
+            self.asks.round_trip_ms = round_trip_ms;
+            self.counts.longest_round_trip_ms =
+                self.counts.longest_round_trip_ms.max(round_trip_ms);
         }
     }
 

@@ -26,7 +26,7 @@ use tollgate_core::quota::lessee::Lessee;
 use tollgate_core::shares::sharer::{self, AskEnd, Refused, Sharer, Want};
 
 /// An unused permit at another edge arrives within this time, because an edge keeps a scarce permit
-/// for a turn of one second. After this time, checks are refused without waiting. They are refused
+/// for a turn of one second. After this time and the way to that edge and back, checks are refused without waiting. They are refused
 /// sooner if no permit is unused (`handle/slow_path.rs`).
 const PERMITS_COME_MS: u64 = 1000 + DIVIDE_MS;
 
@@ -385,7 +385,7 @@ impl Rates {
                     );
                     return;
                 }
-                if cell.note_vain(now) >= PERMITS_COME_MS {
+                if cell.note_vain(now) >= PERMITS_COME_MS + 2 * self.sharer.round_trip_ms() {
                     cell.refuse(Refused {
                         until: soon,
                         comes_at: soon,
