@@ -83,6 +83,15 @@ pub struct NodeStatus {
     /// The names of the edges of a former cluster that refuse to follow this one.
     #[serde(default)]
     pub waiting_edges: Vec<String>,
+    /// For how long this node has been waiting for its disk to finish a sync.
+    #[serde(default)]
+    pub disk_wait_ms: u64,
+    /// On the leader, the nodes that run but do not store its entries. They get no slots.
+    #[serde(default)]
+    pub stalled_nodes: Vec<u64>,
+    /// On the leader, how far the ledger's time is ahead of the clocks, if that is more than five minutes.
+    #[serde(default)]
+    pub ledger_ahead_ms: Option<u64>,
 }
 
 /// A member of the cluster.

@@ -4,6 +4,7 @@
 //! compiling it twice.
 
 use crate::cli::args::{Cli, CliCommand};
+use crate::cli::log_queue;
 use crate::cli::logging::Log;
 use crate::cli::output::{self, Exit, Failure};
 use crate::cli::runtime::on_runtime;
@@ -41,7 +42,15 @@ pub fn main_up_to_version(version: u32) -> ExitCode {
         _ => LOG_DEFAULT,
     };
     let log = Log::start(default, cli.color);
-    match run(&cli, version) {
+    if matches!(
+        cli.command,
+        CliCommand::Server(_) | CliCommand::Edge(_) | CliCommand::Standalone(_)
+    ) {
+        log_queue::start();
+    }
+    let result = run(&cli, version);
+    log_queue::flush();
+    match result {
         Ok(()) => ExitCode::from(Exit::Ok as u8),
         Err(failure) => {
             match &failure.pending {

@@ -21,6 +21,7 @@ mod crashes;
 mod guarding;
 mod late;
 mod new_cluster;
+mod operations;
 mod process;
 mod quota;
 mod released_cluster;

@@ -34,8 +34,11 @@ fn edge_is_shut_out_from(cluster: &Cluster, nodes: &[u64]) {
     until("the edge to lose its connections", || {
         let page = get(&cluster.edge_address(), "/readyz")?.1.to_lowercase();
         let is_closed = |node| {
-            page.lines()
-                .any(|it| it.contains(&format!("node {node} at")) && it.contains("revoked"))
+            page.lines().any(|it| {
+                it.contains(&format!("node {node} at"))
+                    && it.contains("revoked")
+                    && !it.starts_with("[+]")
+            })
         };
         nodes.iter().all(is_closed).then_some(())
     });
@@ -114,10 +117,15 @@ fn a_revoked_leader_and_a_revoked_edge_are_cut_off() {
     let key = credential_with_quota(&cluster, 1000);
     cluster.start_edge();
     let leader = until("a leader", || cluster.done("status")[0]["leader"].as_u64());
-    let revoked = cluster.done(&format!(
-        "certs revoke tls/node-{leader}.pem --reason stolen"
+    cluster.done("certs --dir other --cluster demo --edge a");
+    cluster
+        .command("certs revoke other/edge-a.pem --reason stolen")
+        .fails(Exit::Usage, &["not from this cluster's CA"]);
+    let revoked = cluster.when_available(&format!(
+        "certs revoke tls/node-{leader}.pem --reason stolen --output json"
     ));
-    assert_eq!(revoked["holder"], format!("node {leader}"));
+    assert!(revoked.err().contains("lose its majority"), "{revoked}");
+    assert_eq!(revoked.json(Exit::Ok)["holder"], format!("node {leader}"));
     edge_is_shut_out_from(&cluster, &[leader]);
     until(
         "a status with one leader and the node that is cut off",

@@ -75,9 +75,12 @@ fn parts(status: &Status, can_admit: bool) -> Vec<(PartHealth, String)> {
             (None, false) => "not connected yet",
         };
         // One node that is away makes no edge unready.
-        let well = node.connected || status.ready;
+        let health = match (node.connected, status.ready) {
+            (false, true) => PartHealth::Faulty,
+            (connected, _) => PartHealth::well_if(connected),
+        };
         parts.push((
-            PartHealth::well_if(well),
+            health,
             format!("node {} at {}: {state}", node.node, node.address),
         ));
     }

@@ -88,6 +88,8 @@ pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 pub const STEP_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The maximum number of open connections on one listener. Further ones wait in the backlog.
 pub const CONNECTIONS_MAX: usize = 256;
+/// The descriptors that are kept for the store, snapshots, backups and deliveries.
+const OWN_FILES: u64 = 128;
 /// How many open connections may have neither a certificate nor a token yet. Further ones are closed.
 pub const ANONYMOUS_CONNECTIONS_MAX: usize = 128;
 /// How long such a connection stays open.
@@ -205,7 +207,19 @@ impl AdminListener {
     /// # Errors
     /// Returns [`BindError`] if the address cannot be bound.
     pub async fn bind(field: &'static str, address: SocketAddr) -> Result<Self, BindError> {
-        let listener = Listener::bind(address, LIMITS).map_err(|source| BindError {
+        // The three listeners must leave the store its files.
+        let open_files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        let share =
+            open_files.and_then(|it| usize::try_from((it - OWN_FILES.min(it / 2)) / 3).ok());
+        let connections = share.map_or(CONNECTIONS_MAX, |it| it.min(CONNECTIONS_MAX));
+        let listener = Listener::bind(
+            address,
+            ListenerLimits {
+                connections,
+                ..LIMITS
+            },
+        )
+        .map_err(|source| BindError {
             field,
             address,
             source,

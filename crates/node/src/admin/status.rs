@@ -30,6 +30,10 @@ pub(super) async fn status(State(state): State<Arc<AdminState>>) -> Json<NodeSta
     let waiting_edges = service.iter().flat_map(|it| it.waiting_edges()).collect();
     let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let issuer = &state.issuer_counts;
+    let (stalled, ledger_ahead_ms) = (
+        state.coordinator.stalled(),
+        state.coordinator.ledger_ahead_ms(),
+    );
     let ledger = state.ledger.read();
     let routes: Vec<Route> = Slot::all().map(|slot| ledger.route(slot)).collect();
     let sizes = ledger.sizes();
@@ -46,6 +50,9 @@ pub(super) async fn status(State(state): State<Arc<AdminState>>) -> Json<NodeSta
         cluster: state.cluster.to_string(),
         cluster_id: ledger.cluster_id().map(|it| it.id.to_string()),
         waiting_edges,
+        disk_wait_ms: state.store.flush_counts().waited_ms(),
+        stalled_nodes: stalled.iter().map(|node| node.0).collect(),
+        ledger_ahead_ms,
         incarnation: ledger.incarnation().0,
         cluster_version: ledger.cluster_version(),
         supported_cluster_version: ledger.supported_version(),

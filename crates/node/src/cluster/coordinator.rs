@@ -103,6 +103,10 @@ struct CoordinatorState {
     retiring: Option<(NodeId, Mono)>,
     /// What was last logged about the clocks: which nodes deviate, and whether no majority agrees.
     clocks_told: (BTreeSet<NodeId>, bool),
+    /// How far ledger time is ahead of the voters' clocks, if that is too far.
+    ledger_ahead_ms: Option<u64>,
+    /// See [`FailureDetector::stalled`].
+    stalled: Vec<NodeId>,
 }
 
 /// What the placement of slots depends on. The slots need no new look while this stays the same.
@@ -153,6 +157,8 @@ impl Coordinator {
             balanced: None,
             retiring: None,
             clocks_told: Default::default(),
+            ledger_ahead_ms: None,
+            stalled: Vec::new(),
         };
         Self {
             node,
@@ -234,6 +240,18 @@ impl Coordinator {
         clock.read(clock::mono(), clock::wall(), voters).time
     }
 
+    /// On the leader, the nodes that run but do not store its entries.
+    #[must_use]
+    pub fn stalled(&self) -> Vec<NodeId> {
+        self.state().stalled.clone()
+    }
+
+    /// On the leader, how far ledger time is ahead of the voters' clocks, if that is more than minutes.
+    #[must_use]
+    pub fn ledger_ahead_ms(&self) -> Option<u64> {
+        self.state().ledger_ahead_ms
+    }
+
     /// Makes a node that is about to be removed release its slots, for [`RETIRE_MS`]. This works
     /// only on the leader.
     pub fn retire(&self, node: NodeId) {
@@ -293,6 +311,7 @@ impl Coordinator {
         state.voters.clone_from(&standing.voters);
         if !standing.is_leader {
             (state.term, state.detector) = (None, None);
+            (state.ledger_ahead_ms, state.stalled) = (None, Vec::new());
             state.clock.follow(now, clock::wall(), ledger.time());
             return Vec::new();
         }
@@ -300,7 +319,8 @@ impl Coordinator {
             self.begin_to_lead(now, &mut state, standing, &ledger);
         }
         self.compare(now, &mut state, ledger.newest_digest());
-        self.look_at_clocks(now, &mut state);
+        self.look_at_clocks(now, &mut state, ledger.time());
+        look_at_replicas(now, &mut state, standing);
         let mut due = Vec::new();
         let live = state
             .detector
@@ -364,14 +384,14 @@ impl Coordinator {
 
     /// Logs once when a node's clock deviates from the majority's, and when no majority agrees. If
     /// no majority is heard from at all, the nodes are down and their clocks are not reported.
-    fn look_at_clocks(&self, now: Mono, state: &mut CoordinatorState) {
+    fn look_at_clocks(&self, now: Mono, state: &mut CoordinatorState, ledger_time: LedgerTime) {
         let CoordinatorState { clock, voters, .. } = &mut *state;
         let ClockReading {
+            time,
             agreed,
             heard,
             deviating,
             leap_ms,
-            ..
         } = clock.read(now, clock::wall(), voters);
         let undecided = heard && !agreed && now.since_ms(state.led_since) > guarded_clock::FRESH_MS;
         let (told, told_undecided) = &mut state.clocks_told;
@@ -404,6 +424,18 @@ impl Coordinator {
             *told = deviating.into_keys().collect();
         }
         *told_undecided = undecided;
+        let ahead_ms = ledger_time.0.saturating_sub(time.0);
+        let is_ahead = agreed && ahead_ms > guarded_clock::LEAP_MAX_MS;
+        if is_ahead && state.ledger_ahead_ms.is_none() {
+            self.ledger.alarms().note_clock();
+            tracing::error!(
+                ahead_ms,
+                "ledger time is ahead of the clocks, and stands still until they reach it, so no quota \
+                 renews. Correct the clocks or, if they are correct now, restore a backup from before \
+                 they were wrong"
+            );
+        }
+        state.ledger_ahead_ms = is_ahead.then_some(ahead_ms);
     }
 
     /// Names the next point of agreement, and looks at the own digest.
@@ -433,6 +465,26 @@ impl Coordinator {
             (_, Err(error)) => tracing::debug!(%error, "the leader's proposal got no reply"),
         }
     }
+}
+
+fn look_at_replicas(now: Mono, state: &mut CoordinatorState, standing: &RaftStatus) {
+    let Some(detector) = &mut state.detector else {
+        return;
+    };
+    detector.handle_stored(now, &standing.stored, standing.committed_index);
+    let stalled = Vec::from_iter(
+        detector
+            .stalled(now)
+            .filter(|it| standing.voters.contains(it)),
+    );
+    for node in stalled.iter().filter(|it| !state.stalled.contains(it)) {
+        tracing::warn!(
+            %node,
+            "this node runs but does not store new entries, so its slots move to the others: check its \
+             disk, and that the leader can reach its UDP port"
+        );
+    }
+    state.stalled = stalled;
 }
 
 /// Gives a node that has returned its share of the slots, after a delay in case it fails again. A

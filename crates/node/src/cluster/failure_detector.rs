@@ -5,6 +5,9 @@
 //! [`SILENCE_MAX_MS`]. Time during which the leader itself was stalled does not count against other
 //! nodes.
 //!
+//! A node that is heard from also counts as failed while it does not store the leader's entries, because
+//! it cannot serve from an outdated replica. Its disk may hang, or the way to it may be closed.
+//!
 //! A new leader has not heard from any node yet, so it gives each a full timeout. The exception is
 //! the previous leader, whose silence usually caused the election. It gets only the time for a few
 //! messages, which is enough if it transferred its leadership on purpose.
@@ -27,6 +30,8 @@ pub const SILENCE_MAX_MS: u64 = 1500;
 pub const FLAP_MEMORY_MS: u64 = 60_000;
 /// The longest normal gap between two checks. Any time beyond it counts as a stall of the leader.
 pub const STALL_MS: u64 = 100;
+/// How long a node may take to store a committed entry. Its last confirmation has expired by then.
+pub const STORE_MS_MAX: u64 = 3000;
 /// How long all nodes must have been alive before slots move just to balance them.
 pub const STEADY_MS: u64 = 5000;
 /// The timeout for the previous leader, and the longest that a new leader waits to hear from the
@@ -57,6 +62,8 @@ pub struct FailureDetector {
     /// For each node that was wrongly declared failed, its longer timeout and when that last
     /// happened.
     patience: BTreeMap<NodeId, (u64, Mono)>,
+    /// For each node that is behind, an entry that it lacks, and since when that has been committed.
+    lacking: BTreeMap<NodeId, (u64, Mono)>,
 }
 
 /// The name under which [`FailureDetector`] was released.
@@ -85,6 +92,7 @@ impl FailureDetector {
             leaving: BTreeMap::new(),
             moved_at: now,
             patience: BTreeMap::new(),
+            lacking: BTreeMap::new(),
         }
     }
 
@@ -99,6 +107,29 @@ impl FailureDetector {
     /// A node is about to stop, and its slots can go to others.
     pub fn handle_leaving(&mut self, node: NodeId, boot: Boot) {
         self.leaving.insert(node, boot);
+    }
+
+    /// Notes the last entry that each node has stored.
+    pub fn handle_stored(&mut self, now: Mono, stored: &BTreeMap<NodeId, u64>, committed: u64) {
+        self.forgive_stall(now);
+        if self.stalled(now).next().is_some() {
+            self.moved_at = now;
+        }
+        self.lacking
+            .retain(|node, (index, _)| stored.get(node).is_some_and(|it| it < index));
+        for (node, _) in stored.iter().filter(|(_, index)| **index < committed) {
+            self.lacking.entry(*node).or_insert((committed, now));
+        }
+    }
+
+    /// The nodes that have lacked a committed entry for [`STORE_MS_MAX`], although they are not silent.
+    pub fn stalled(&self, now: Mono) -> impl Iterator<Item = NodeId> {
+        let late = self
+            .lacking
+            .iter()
+            .filter(move |(_, (_, since))| now.since_ms(*since) >= STORE_MS_MAX);
+        late.map(|(node, _)| *node)
+            .filter(|node| self.heard.contains_key(node) && !self.silent.contains_key(node))
     }
 
     /// Whether no node has come or gone for [`STEADY_MS`].
@@ -129,6 +160,7 @@ impl FailureDetector {
         }
         self.follow_silence(now, voters);
         let alive = |node: &NodeId| match self.heard.get(node) {
+            _ if self.stalled(now).any(|it| it == *node) => None,
             Some((boot, _)) if self.leaving.get(node) == Some(boot) => None,
             Some((boot, _)) => (!self.silent.contains_key(node)).then_some(*boot),
             None if self.predecessor == Some(*node) => None,
@@ -168,7 +200,8 @@ impl FailureDetector {
         self.looked_at = now;
         if stall > 0 {
             self.since = self.since.plus_ms(stall);
-            for (_, at) in self.heard.values_mut() {
+            let heard = self.heard.values_mut().map(|(_, at)| at);
+            for at in heard.chain(self.lacking.values_mut().map(|(_, since)| since)) {
                 *at = at.plus_ms(stall).min(now);
             }
         }
@@ -200,6 +233,7 @@ impl FailureDetector {
             if self.boots.insert(*node, boot) != Some(boot) {
                 self.moved_at = now;
                 self.handle_heard(Received(now), *node, boot);
+                self.lacking.remove(node);
             }
         }
     }
@@ -348,6 +382,35 @@ mod tests {
             look(&mut detector, 3100, 3100 + SILENCE_MS, &ledger),
             Vec::<u64>::new()
         );
+    }
+
+    #[test]
+    fn a_node_that_is_heard_but_stores_nothing_is_failed_until_it_has_caught_up() {
+        let (ledger, voters, boots) = three(true);
+        let mut detector = FailureDetector::new(Mono(0), None, &ledger, &voters);
+        for at in (0..8000).step_by(50) {
+            for (node, boot) in voters.iter().zip(boots) {
+                detector.handle_heard(Received(Mono(at)), *node, boot);
+            }
+            // Node 2 is always a little behind.
+            let stored = [at + 10, at, if at < 6000 { 0 } else { at + 10 }];
+            detector.handle_stored(
+                Mono(at),
+                &voters.iter().copied().zip(stored).collect(),
+                at + 10,
+            );
+            let expected: &[u64] = if (STORE_MS_MAX..6000).contains(&at) {
+                &[1, 2]
+            } else {
+                &[1, 2, 3]
+            };
+            assert_eq!(
+                nodes(&detector.live(Mono(at), &ledger, &voters)),
+                expected,
+                "at {at}"
+            );
+        }
+        assert!(!detector.is_steady(Mono(8000)));
     }
 
     #[test]

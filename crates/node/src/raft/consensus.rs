@@ -6,7 +6,7 @@
 
 use crate::raft_types::batch::COMMAND_BYTES_MAX;
 use futures::future::BoxFuture;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -34,6 +34,8 @@ pub struct RaftStatus {
     pub first_index: u64,
     /// Index of the last entry known to be agreed on.
     pub committed_index: u64,
+    /// On the leader, the index of the last entry that each node has stored.
+    pub stored: BTreeMap<NodeId, u64>,
 }
 
 /// The progress of the latest snapshot that a leader sent to this process. All fields are 0 before

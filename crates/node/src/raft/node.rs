@@ -39,6 +39,8 @@ pub(super) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
 
 /// How often the log's size is looked at, and storage for a failure.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// A sync that takes this long is logged.
+const DISK_WAIT_MS_MAX: u64 = 3000;
 
 /// What Raft is given by the rest of the node.
 #[derive(Clone)]
@@ -348,6 +350,8 @@ impl Consensus for RaftNode {
 }
 
 fn standing_of(metrics: &RaftMetrics) -> RaftStatus {
+    let stored = metrics.replication.iter().flatten();
+    let stored = stored.map(|(node, last)| (NodeId(*node), last.map_or(0, |id| id.index)));
     RaftStatus {
         term: metrics.current_term,
         leader: metrics.current_leader.map(NodeId),
@@ -356,6 +360,7 @@ fn standing_of(metrics: &RaftMetrics) -> RaftStatus {
         last_index: metrics.last_log_index.unwrap_or(0),
         first_index: metrics.purged.map_or(0, |id| id.index + 1),
         committed_index: metrics.local_committed.map_or(0, |id| id.index),
+        stored: stored.collect(),
     }
 }
 
@@ -400,6 +405,7 @@ async fn look_after(
     let mut failure = store.failure();
     let mut metrics = raft.metrics();
     let (mut newest, mut next_request, mut next_purge) = (None, Instant::now(), Instant::now());
+    let mut is_waiting_for_disk = false;
 
     loop {
         tokio::select! {
@@ -419,6 +425,14 @@ async fn look_after(
                 compaction.is_snapshot_due(&metrics),
             )
         };
+        let waited_ms = store.flush_counts().waited_ms();
+        if waited_ms >= DISK_WAIT_MS_MAX && !is_waiting_for_disk {
+            tracing::error!(
+                waited_ms,
+                "the disk has not finished a sync, so this node can store nothing: check the disk"
+            );
+        }
+        is_waiting_for_disk = waited_ms >= DISK_WAIT_MS_MAX;
         let failed = failure.borrow().clone();
         // Asked after the metrics were read: Raft that ended in order is no failure.
         if *stopping.borrow() {

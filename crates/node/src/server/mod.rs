@@ -11,6 +11,7 @@
 
 pub mod backup;
 mod founding;
+mod refounded;
 mod removal;
 mod restart;
 mod revocations;

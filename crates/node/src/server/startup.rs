@@ -5,7 +5,7 @@
 //! checks that its pepper is the cluster's, gets a boot number from the ledger, and then runs the
 //! [`crate::issuer`] until the node stops.
 
-use super::{founding, restart};
+use super::{founding, refounded, restart};
 use crate::admin::AdminState;
 use crate::base::fatal::{Fatal, StopReason};
 use crate::cluster::joining::{self, Joining};
@@ -16,8 +16,7 @@ use crate::issuer::confirmation::Confirmation;
 use crate::issuer::handover::Handover;
 use crate::issuer::{self, IssuerTask};
 use crate::raft::consensus::OnConfirm;
-use crate::raft::{RaftNode, old_release};
-use crate::service::Serving;
+use crate::raft::old_release;
 use crate::service::limiter::ConnectionLimiter;
 use crate::service::notices::{self, Notice};
 use crate::service::traffic::TrafficHistory;
@@ -44,24 +43,18 @@ const OPEN_PAUSE: Duration = Duration::from_millis(100);
 /// What a connection meets.
 #[derive(Clone)]
 pub(crate) struct Acceptor {
-    raft: RaftNode,
-    endpoint: Endpoint,
-    serving: Serving,
-    tls: Tls,
+    state: Arc<AdminState>,
     /// Turns once this node may take part in Raft.
     admitted: watch::Receiver<bool>,
     on_question: OnConfirm,
 }
 
 impl Acceptor {
-    pub(crate) fn new(state: &AdminState, admitted: watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(state: &Arc<AdminState>, admitted: watch::Receiver<bool>) -> Self {
         let standing = state.consensus.standing();
         let on_question = joining::on_question(state.ledger.clone(), state.store.clone(), standing);
         Self {
-            raft: state.raft.clone(),
-            endpoint: state.endpoint.clone(),
-            serving: state.serving.clone(),
-            tls: state.tls.clone(),
+            state: state.clone(),
             admitted,
             on_question,
         }
@@ -75,12 +68,12 @@ impl Acceptor {
             tokio::select! {
                 incoming = endpoint.accept() => {
                     let Some(incoming) = incoming else { break };
-                    let (acceptor, shown) = (self.clone(), incoming.lineage());
+                    let (acceptor, shown, fatal) = (self.clone(), incoming.lineage(), fatal.clone());
                     connections.spawn(async move {
                         match incoming.establish().await {
                             Ok(connection) => {
-                                let tls = acceptor.tls.clone();
-                                let serving = acceptor.serve(connection.clone(), shown);
+                                let tls = acceptor.state.tls.clone();
+                                let serving = acceptor.serve(connection.clone(), shown, fatal);
                                 while_believed(&tls, connection, NOTICE, serving).await;
                             }
                             Err(error) if old_release::note_accept_error(&error) => {}
@@ -100,21 +93,27 @@ impl Acceptor {
     }
 
     /// Serves a connection on which this node has shown the lineage `shown`.
-    async fn serve(self, connection: Connection, shown: Lineage) {
+    async fn serve(self, connection: Connection, shown: Lineage, fatal: Fatal) {
         match connection.protocol() {
             Protocol::Raft => {
                 joining::answer_only(&connection, &self.on_question, self.admitted).await;
-                if shown != self.endpoint.lineage() {
+                if shown != self.state.endpoint.lineage() {
                     let reason = "this node has joined a restored cluster";
                     return connection.close(CloseCode::Hello, reason);
                 }
-                self.raft
+                if let Err(why) =
+                    refounded::answer_stranger(&self.state, &connection, &self.on_question).await
+                {
+                    return fatal.report_unfit(why);
+                }
+                self.state
+                    .raft
                     .inbound()
                     .serve_answering(connection, Some(self.on_question))
                     .await;
             }
             Protocol::Edge => {
-                let service = self.serving.borrow().clone();
+                let service = self.state.serving.borrow().clone();
                 match service {
                     Some(service) => connection::serve(service, connection).await,
                     None => {

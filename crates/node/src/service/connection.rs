@@ -28,6 +28,7 @@ const _: () = assert!(Class::Report.payload_max() <= Class::Lease.payload_max())
 /// What the parts of one connection share.
 pub(super) struct EdgeConnection {
     pub(super) service: Arc<Service>,
+    pub(super) connection: Connection,
     pub(super) number: u64,
     /// The edge's name in its certificate.
     pub(super) identity: Name,
@@ -184,6 +185,7 @@ async fn serve_streams(
     let (control_sender, control_queue) = outgoing::queue();
     let contact = Arc::new(EdgeConnection {
         service: service.clone(),
+        connection: connection.clone(),
         number,
         identity: connection.peer().name().clone(),
         bound: watch::Sender::new(None),

@@ -264,7 +264,12 @@ async fn take(
             let received = Received(clock::mono());
             if contact.bound_for(boot).await?.is_some() {
                 contact
-                    .tell(Input::Keepalive(received, boot, sent_mark))
+                    .tell(Input::Keepalive(
+                        received,
+                        boot,
+                        sent_mark,
+                        contact.connection.round_trip(),
+                    ))
                     .await;
             }
             keepalive(contact, received, sent_mark)

@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 
 use super::fault::{self, At, StoreError};
 use super::mark::{MarkFile, Promise, Tail};
+use crate::base::clock;
 use crate::raft_types::{TypeConfig, Vote};
 
 /// How many requests may wait for a sync before senders block. openraft has only a few in progress.
@@ -69,6 +70,19 @@ pub struct FlushCounts {
     /// `fdatasync` calls on the mark's file. One follows each sync of the log that changed the
     /// mark.
     pub mark_syncs: AtomicU64,
+    /// When the running flush began, or 0 if there is none.
+    began_at: AtomicU64,
+}
+
+impl FlushCounts {
+    /// For how long the running flush has been waiting for the disk.
+    #[must_use]
+    pub fn waited_ms(&self) -> u64 {
+        match self.began_at.load(Ordering::Relaxed) {
+            0 => 0,
+            at => clock::mono().0.saturating_sub(at),
+        }
+    }
 }
 
 /// Handle of the flusher.
@@ -188,7 +202,11 @@ impl FlushRounds {
     fn round(&mut self, first: Work) {
         let mut group = vec![first];
         group.extend(self.requests.try_iter().take(QUEUE_MAX));
+        self.counts
+            .began_at
+            .store(clock::mono().0, Ordering::Relaxed);
         let result = self.flush(&group);
+        self.counts.began_at.store(0, Ordering::Relaxed);
         self.counts
             .requests
             .fetch_add(group.len() as u64, Ordering::Relaxed);

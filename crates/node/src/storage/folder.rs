@@ -265,6 +265,22 @@ pub(crate) fn drop_ballast(paths: &DirectoryPaths) -> bool {
     dropped
 }
 
+/// Removes what sled leaves behind if it cannot finish its own snapshot, as on a full disk. It would take
+/// such a file for its newest snapshot, and call the store damaged.
+pub(crate) fn remove_unfinished_snapshots(paths: &DirectoryPaths) -> Result<(), StoreError> {
+    for entry in std::fs::read_dir(&paths.sled)
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let path = entry.path();
+        if path.extension().is_some_and(|it| it == "generating") {
+            std::fs::remove_file(&path).at("remove", &path)?;
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -443,6 +443,7 @@ fn open_sled(
         .flush_every_ms(None);
     let deadline = Instant::now() + LOCK_WAIT;
     loop {
+        folder::remove_unfinished_snapshots(paths)?;
         let attempt =
             std::panic::catch_unwind(AssertUnwindSafe(|| -> sled::Result<(sled::Db, Trees)> {
                 let db = sled_config.open()?;

@@ -279,6 +279,16 @@ async fn a_missing_or_damaged_file_is_named() {
 }
 
 /// Rewrites the identity file of a directory as a build of another format would have written it.
+#[tokio::test]
+async fn what_a_start_on_a_full_disk_leaves_behind_is_no_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    filled(dir.path()).await;
+    std::fs::write(dir.path().join("sled/snap.7FFFFFFFFFFFFFFF.generating"), "").unwrap();
+    let (store, _) = toy::open(dir.path(), 1).unwrap();
+    let entries = store.halves().0.try_get_log_entries(..).await.unwrap();
+    assert_eq!(entries.len() as u64, ENTRIES);
+}
+
 fn set_format(dir: &Path, format: u32) -> String {
     let path = dir.join("identity");
     let text = std::fs::read_to_string(&path).unwrap();

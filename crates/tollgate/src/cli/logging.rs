@@ -1,8 +1,8 @@
 //! Sets up the log on standard error, as text or as one JSON object per line.
 
-use super::log_filter;
 use super::output::{self, Failure};
-use super::terminal::{TerminalStream, one_line};
+use super::terminal::{TerminalStream, one_line, printable};
+use super::{log_filter, log_queue};
 use clap::ColorChoice;
 use std::{fmt, io};
 use tracing_subscriber::field::RecordFields;
@@ -46,7 +46,7 @@ impl Log {
         let builder = tracing_subscriber::fmt().log_internal_errors(false);
         if format == "json" {
             let filter = format!("{ALWAYS}=warn,{quiet}{filter}");
-            let builder = builder.json().with_writer(|| TerminalStream::Err);
+            let builder = builder.json().with_writer(|| Lines(Self::Json));
             builder.with_env_filter(filter).init();
             for warning in warnings {
                 tracing::warn!(target: ALWAYS, "{FILTER_VARIABLE}: {warning}");
@@ -64,7 +64,7 @@ impl Log {
         }
         builder
             .fmt_fields(EscapedFields)
-            .with_writer(|| ColoredLines)
+            .with_writer(|| Lines(Self::Text))
             .with_env_filter(format!("{quiet}{filter}"))
             .with_ansi(output::is_coloured(
                 color,
@@ -82,6 +82,7 @@ impl Log {
             Self::Json => {
                 let exit_code = failure.exit as u8;
                 tracing::error!(target: ALWAYS, exit_code, "{}", failure.message);
+                log_queue::flush();
             }
         }
     }
@@ -98,12 +99,17 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// Writes the text log. Its fields are escaped already, and its colors must not be.
-struct ColoredLines;
+/// Writes the log.
+struct Lines(Log);
 
-impl io::Write for ColoredLines {
+impl io::Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        TerminalStream::Err.write_unescaped(&String::from_utf8_lossy(bytes))?;
+        let line = String::from_utf8_lossy(bytes);
+        match self.0 {
+            // Its fields are escaped already, and its colors must not be.
+            Log::Text => log_queue::write(&line)?,
+            Log::Json => log_queue::write(&printable(&line))?,
+        }
         Ok(bytes.len())
     }
 

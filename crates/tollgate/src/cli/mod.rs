@@ -5,6 +5,7 @@ pub mod audit_file;
 pub mod host;
 pub(crate) mod input;
 pub(crate) mod log_filter;
+pub(crate) mod log_queue;
 pub(crate) mod logging;
 pub mod output;
 pub(crate) mod runtime;

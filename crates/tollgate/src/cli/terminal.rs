@@ -27,6 +27,13 @@ pub(crate) fn one_line(value: &str) -> Cow<'_, str> {
     escaped(value, |_| false)
 }
 
+/// Escapes the active characters of a text, except for its tabs and line breaks.
+pub(super) fn printable(text: &str) -> Cow<'_, str> {
+    escaped(text, |rest| {
+        rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n")
+    })
+}
+
 /// Escapes active characters, except where `is_layout` accepts the text that begins with one.
 fn escaped(text: &str, is_layout: impl Fn(&str) -> bool) -> Cow<'_, str> {
     let (mut shown, mut copied) = (String::new(), 0);
@@ -62,7 +69,7 @@ impl TerminalStream {
         }
     }
 
-    /// Writes text without escapes. It is for CSV in a file or a pipe, and for the log's colors.
+    /// Writes text without escapes. It is for CSV in a file or a pipe.
     pub(super) fn write_unescaped(self, text: &str) -> io::Result<()> {
         match self {
             Self::Out => io::stdout().write_all(text.as_bytes()),
@@ -73,8 +80,7 @@ impl TerminalStream {
 
 impl Write for TerminalStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let is_layout = |rest: &str| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n");
-        self.write_unescaped(&escaped(&String::from_utf8_lossy(bytes), is_layout))?;
+        self.write_unescaped(&printable(&String::from_utf8_lossy(bytes)))?;
         Ok(bytes.len())
     }
 

@@ -53,6 +53,7 @@ pub(super) async fn start(
     config: ServerConfig,
     version: u32,
 ) -> Result<Result<Server, ServerError>, Failure> {
+    tollgate_gateway::raise_open_file_limit();
     let runtime = tokio::runtime::Handle::current();
     let threads = runtime.metrics().num_workers().div_ceil(4);
     start_apart(

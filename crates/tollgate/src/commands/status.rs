@@ -4,7 +4,7 @@ use crate::admin::client::AdminClient;
 use crate::cli::args::StatusArgs;
 use crate::cli::output::{Exit, Failure, OutputFormat, number, show, table, warn};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Runs `status`, which queries every address.
 ///
@@ -117,6 +117,53 @@ fn cluster_version(nodes: &[Value], teller: &Value) -> String {
     format!("\ncluster version {in_force}{hint}")
 }
 
+fn is_cut_off(node: &Value) -> bool {
+    node["confirmed_age_ms"].is_null() && node["boot"].is_u64()
+}
+
+/// Names the most specific cause for each node that cannot do its work, and a ledger whose time is wrong.
+fn troubles(nodes: &[Value]) -> Vec<String> {
+    let mut causes = BTreeMap::new();
+    for node in nodes
+        .iter()
+        .filter(|it| is_cut_off(it) && !is_without_majority(nodes))
+    {
+        let cause = "is cut off from the majority or far behind it, and can commit nothing; check its \
+                     network and its certificate";
+        causes.insert(node["node"].to_string(), cause.to_owned());
+    }
+    for stalled in nodes
+        .iter()
+        .filter_map(|it| it["stalled_nodes"].as_array())
+        .flatten()
+    {
+        let cause = "does not store the leader's entries, and so has no slots; check its disk, and that \
+                     the leader can reach its UDP port";
+        causes.insert(stalled.to_string(), cause.to_owned());
+    }
+    for node in nodes {
+        if let Some(ms @ 2000..) = node["disk_wait_ms"].as_u64() {
+            let cause = format!(
+                "has been waiting for its disk for {} s; check the disk",
+                ms / 1000
+            );
+            causes.insert(node["node"].to_string(), cause);
+        }
+    }
+    let ahead = nodes.iter().find_map(|it| it["ledger_ahead_ms"].as_u64()).map(|ms| {
+        format!(
+            "the ledger's time is {} minutes ahead of the clocks, and no quota renews until they reach it. \
+             See docs/operations/troubleshooting.md",
+            number(ms / 60_000)
+        )
+    });
+    causes
+        .iter()
+        .map(|(node, cause)| format!("node {node} {cause}"))
+        .chain(ahead)
+        .collect()
+}
+
 fn to_text(nodes: &[Value]) -> String {
     let text = |node: &Value, field: &str| match &node[field] {
         Value::String(text) => text.clone(),
@@ -132,7 +179,6 @@ fn to_text(nodes: &[Value]) -> String {
         )
     };
     let first = nodes.iter().max_by_key(known).unwrap_or(&Value::Null);
-    let is_cut_off = |node: &Value| node["confirmed_age_ms"].is_null() && node["boot"].is_u64();
     let rows = nodes.iter().map(|node| {
         let own = node["node"].to_string();
         vec![
@@ -177,16 +223,7 @@ fn to_text(nodes: &[Value]) -> String {
         text(first, "suspense_units"),
     ));
     out.push_str(&cluster_version(nodes, first));
-    for node in nodes
-        .iter()
-        .filter(|node| is_cut_off(node) && !is_without_majority(nodes))
-    {
-        out.push_str(&format!(
-            "\nnode {} is cut off from the majority or far behind it, and can commit nothing; check \
-             its network and its certificate",
-            node["node"]
-        ));
-    }
+    out.extend(troubles(nodes).into_iter().map(|line| format!("\n{line}")));
     for node in first["drained"].as_array().into_iter().flatten() {
         let slots = first["slots"][node.to_string()].as_u64();
         out.push_str(&format!(

@@ -291,6 +291,24 @@ impl Tls {
         Arc::new(config)
     }
 
+    /// True if the first certificate of a PEM file is not from any CA that this process trusts.
+    #[must_use]
+    pub fn is_of_unknown_issuer(&self, pem: &[u8]) -> bool {
+        use rustls::CertificateError::{BadSignature, UnknownIssuer};
+        let loaded = self.current.0.load();
+        let verified = CertificateDer::from_pem_slice(pem).map(|it| {
+            loaded
+                .clients
+                .verify_client_cert(&it, &loaded.certificates, UnixTime::now())
+        });
+        matches!(
+            verified,
+            Ok(Err(rustls::Error::InvalidCertificate(
+                UnknownIssuer | BadSignature
+            )))
+        )
+    }
+
     /// Derives 32 bytes from the private key. They are the same after every restart.
     pub(crate) fn derive_secret(&self, purpose: &str) -> [u8; 32] {
         let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &self.current.0.load().secret);

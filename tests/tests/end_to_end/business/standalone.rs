@@ -262,6 +262,43 @@ fn lost_data_has_an_exit_code_of_its_own_only_on_request() {
 }
 
 #[test]
+fn the_first_server_of_a_grown_cluster_stops_if_it_has_lost_its_data() {
+    let site = Site::new();
+    let server = site.start_server();
+    let mut node = site.start("out/node-2", "server --config node.toml");
+    site.json(&format!(
+        "node add 2={} --reason test",
+        site.address(SECOND + QUIC)
+    ));
+    node.await_ready(site.address(SECOND + METRICS));
+    drop(server);
+    fs::remove_dir_all(site.path("out/server/data")).unwrap();
+    for entry in fs::read_dir(site.path("out/server"))
+        .unwrap()
+        .map(|it| it.unwrap().path())
+    {
+        if entry.extension().is_some_and(|it| it == "journal") {
+            fs::remove_file(entry).unwrap();
+        }
+    }
+
+    let mut server = start(
+        site.home.path(),
+        &format!("standalone --config {FILE}"),
+        &[],
+    );
+    until("the server to stop", || server.has_ended().then_some(()));
+    assert!(
+        server
+            .said()
+            .contains("node 2 takes this node for a member"),
+        "{}",
+        server.said()
+    );
+    node.must_run();
+}
+
+#[test]
 fn the_demo_takes_its_nodes_along_when_its_terminal_closes() {
     let home = tempfile::tempdir().unwrap();
     // The tests themselves may run under `nohup`.

@@ -74,6 +74,12 @@ fn identify(state: &AdminState, text: &str) -> Result<(Name, Option<CertificateH
             &expected,
         ));
     }
+    if state.tls.is_of_unknown_issuer(text.as_bytes()) {
+        return Err(problem::malformed(
+            "this certificate is not from this cluster's CA, so revoking it would shut nobody out. If it \
+             is from an intermediate CA, revoke it by its serial number",
+        ));
+    }
     let (role, name) = (identity.role().to_string(), identity.name().clone());
     Ok((
         serial,

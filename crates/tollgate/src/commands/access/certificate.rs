@@ -32,6 +32,12 @@ pub(crate) async fn run(format: OutputFormat, command: &CertsCommand) -> Result<
             done.untraced_tokens.join(", ")
         ));
     }
+    if let Some(node) = done.holder.as_ref().filter(|it| it.starts_with("node ")) {
+        warn(format!(
+            "{node} is cut off for as long as it uses this certificate. Give it a new one before you revoke \
+             that of another node, or the cluster may lose its majority"
+        ));
+    }
     show(format, &done, |done| {
         let holder = done
             .holder
