@@ -38,7 +38,9 @@ impl Spellings {
             ];
             match byte {
                 b'/' | b'"' | b'\\' => {
-                    all.extend([3, 2, 1].map(|n| format!("{}{}", "\\".repeat(n), char::from(byte))))
+                    all.extend(
+                        [3, 2, 1].map(|n| format!("{}{}", "\\".repeat(n), char::from(byte))),
+                    );
                 }
                 b'+' => all.extend([" ", "%20"].map(str::to_owned)),
                 b'&' => all.push("&amp;".to_owned()),

@@ -121,7 +121,9 @@ impl Http2Pool {
                 || causes(&failure).any(|it| it.is::<std::io::Error>()),
                 h2::Error::is_io,
             );
-            if !was_declined && !(is_lost && is_reused && std::mem::take(&mut is_harmless)) {
+            let may_repeat =
+                was_declined || (is_lost && is_reused && std::mem::take(&mut is_harmless));
+            if !may_repeat {
                 return Err(failure.into());
             }
             lock(&self.open).retain(|it| !Arc::ptr_eq(&it.sender, &sender));

@@ -83,7 +83,7 @@ fn too_large(excess: &str) -> String {
 fn convert(text: &str, base_path: Option<&str>) -> Result<(CatalogFile, Notes), String> {
     let mut notes = Notes::new();
     let operations = openapi::operations(&parse(text)?, base_path, &mut notes)?;
-    let file = catalog(&route_table::routes(operations, &mut notes)?);
+    let file = catalog(&route_table::routes(&operations, &mut notes)?);
     match file
         .validate()
         .err()

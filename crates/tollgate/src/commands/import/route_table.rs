@@ -12,12 +12,9 @@ use tollgate_core::model::terms::{REQUESTS, Scope};
 /// How many characters of an id are left for a number that makes it unique.
 const NUMBER_CHARS: usize = 6;
 
-pub(super) fn routes(
-    operations: Vec<ApiOperation>,
-    notes: &mut Notes,
-) -> Result<Vec<Route>, String> {
+pub(super) fn routes(operations: &[ApiOperation], notes: &mut Notes) -> Result<Vec<Route>, String> {
     let (mut routes, mut ids) = (Vec::new(), BTreeSet::new());
-    for operation in &operations {
+    for operation in operations {
         let route = route(operation, &mut ids, notes);
         routes
             .push(route.map_err(|why| format!("{} {}: {why}", operation.method, operation.path))?);
