@@ -178,8 +178,12 @@ impl ResponseReader {
             let is_empty = line.start.trim_ascii().is_empty();
             if self.hides_usage {
                 line.held.extend_from_slice(piece);
-                line.has_content |=
-                    line.held.len() > HELD_BYTES_MAX || line.held.ends_with(b"[DONE]");
+                // The last line may lack its end, so only what can still be the usage is held.
+                let may_be_usage = match line.held.strip_prefix(DATA) {
+                    Some(data) => !data.trim_ascii_start().starts_with(b"[DONE]"),
+                    None => is_empty || DATA.starts_with(&line.held),
+                };
+                line.has_content |= line.held.len() > HELD_BYTES_MAX || !may_be_usage;
                 let is_hidden = if is_empty {
                     self.was_hidden
                 } else {

@@ -324,3 +324,13 @@ fn a_request_that_servers_could_read_differently_is_refused() {
         );
     }
 }
+
+#[test]
+fn a_last_line_without_an_end_reaches_the_client() {
+    for line in [r#"{"error":"overloaded"}"#, "data: [DONE]", "data:[DONE]\r"] {
+        let mut call = call(CHAT, r#"{"model":"small","stream":true}"#, true, "identity");
+        let mut shown = Bytes::from(line);
+        call.read(&mut shown);
+        assert_eq!(shown, line);
+    }
+}
