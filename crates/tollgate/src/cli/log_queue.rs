@@ -1,7 +1,7 @@
 //! Writes a server's log from a thread of its own, so that a pipe that nobody reads does not stop the server.
 
+use super::terminal::TerminalStream;
 use std::io::{self, Write};
-use std::os::fd::AsFd;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -18,11 +18,7 @@ static DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// Queues the lines from now on, unless the log goes to a file, which always takes them.
 pub(crate) fn start() {
-    let Ok(mut output) = io::stderr()
-        .as_fd()
-        .try_clone_to_owned()
-        .map(std::fs::File::from)
-    else {
+    let Ok(mut output) = TerminalStream::Err.duplicate() else {
         return;
     };
     if output.metadata().is_ok_and(|it| it.is_file()) {
@@ -54,7 +50,7 @@ pub(crate) fn start() {
 
 pub(super) fn write(line: &str) -> io::Result<()> {
     let Some(queue) = QUEUE.get() else {
-        return io::stderr().write_all(line.as_bytes());
+        return TerminalStream::Err.write_unescaped(line);
     };
     WAITING.fetch_add(1, Ordering::Relaxed);
     if queue.try_send(line.to_owned()).is_err() {

@@ -11,7 +11,9 @@
 use serde::Serialize;
 use serde::ser::Error as _;
 use std::borrow::Cow;
+use std::fs::File;
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
@@ -69,7 +71,16 @@ impl TerminalStream {
         }
     }
 
-    /// Writes text without escapes. It is for CSV in a file or a pipe.
+    /// A second handle of the stream, whose writes do not hold the stream's lock.
+    pub(super) fn duplicate(self) -> io::Result<File> {
+        match self {
+            Self::Out => io::stdout().as_fd().try_clone_to_owned(),
+            Self::Err => io::stderr().as_fd().try_clone_to_owned(),
+        }
+        .map(File::from)
+    }
+
+    /// Writes text without escapes. It is for CSV in a file or a pipe, and for the log's colors.
     pub(super) fn write_unescaped(self, text: &str) -> io::Result<()> {
         match self {
             Self::Out => io::stdout().write_all(text.as_bytes()),
