@@ -99,8 +99,14 @@ pub(super) fn the_api_gets_underscores_and_double_slashes(front: &mut Front) {
         &format!("GET /?a=1;b=2&key={}", front.key),
         &[TENANT],
     );
+    // Traefik can only encode a semicolon, or turn it into an ampersand.
+    let kept = if front.name == "traefik" {
+        "a=1%3Bb=2"
+    } else {
+        "a=1;b=2"
+    };
     assert!(
-        response.json()["request"].to_string().contains("a=1;b=2"),
+        response.json()["request"].to_string().contains(kept),
         "{response:?}"
     );
 }
