@@ -190,11 +190,12 @@ impl Gateway {
                 let _ = closing.changed().await;
             }
         };
+        #[cfg(feature = "proxy")]
+        let proxy_closed = closed();
         // Envoy and the middlewares still have to say how their running requests end.
-        let (state, drain_timeout, ports_close) =
-            (self.state.clone(), self.drain_timeout, closed.clone());
+        let (state, drain_timeout) = (self.state.clone(), self.drain_timeout);
         let settled = move || {
-            let (state, closed) = (state.clone(), ports_close());
+            let (state, closed) = (state.clone(), closed());
             async move {
                 closed.await;
                 state.settlements.await_all(drain_timeout).await;
@@ -213,7 +214,7 @@ impl Gateway {
             let proxy = async {
                 #[cfg(feature = "proxy")]
                 if let Some((listener, proxy)) = self.proxy {
-                    proxy.serve(listener, closed()).await;
+                    proxy.serve(listener, proxy_closed).await;
                 }
             };
             tokio::join!(http, grpc, proxy);
