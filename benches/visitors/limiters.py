@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,6 +25,9 @@ limit = [{{ name = "each", per = "ip", {limit}, after_crash = "refund" }}]
 id = "pro"
 limit = [{{ name = "monthly", quota = 10_000_000, window = "month" }}, {{ name = "rate", rate = "200/s", burst = 400 }}]
 """
+
+Detour = Callable[[int], int]
+"""Given the port of a node or of Redis, returns the port at which the edge or nginx reaches it."""
 
 
 @dataclass
@@ -71,7 +75,9 @@ def wait_for(port: int) -> None:
     sys.exit(f"Nothing listens on port {port}.")
 
 
-def start_tollgate(stack: ExitStack, directory: Path, binary: Path, nodes: int, limit: str) -> Limiter:
+def start_tollgate(
+    stack: ExitStack, directory: Path, binary: Path, nodes: int, limit: str, detour: Detour = int
+) -> Limiter:
     """Starts `tollgate standalone`, or so many nodes and one edge. `limit` has the fields of the limit per address."""
     http, *ports = free_ports(1 + 3 * nodes)
     quic, admin, metrics = (",".join(map(str, ports[at::3])) for at in range(3))
@@ -95,7 +101,10 @@ def start_tollgate(stack: ExitStack, directory: Path, binary: Path, nodes: int, 
     else:
         configs = sorted(directory.glob("files/node-*/node.toml"))
         pids = [start(stack, directory, binary, "server", "--config", config) for config in configs]
-        pids.append(start(stack, directory, binary, "edge", "--config", "files/edge-a/edge.toml"))
+        edge = directory / "files/edge-a/edge.toml"
+        for port in ports[::3]:
+            edge.write_text(edge.read_text().replace(f'{HOST}:{port}"', f'{HOST}:{detour(port)}"'))
+        pids.append(start(stack, directory, binary, "edge", "--config", edge))
     run("status --wait")
     (directory / "catalog.toml").write_text(CATALOG.format(limit=limit))
     run("apply -f catalog.toml --reason benchmark")
@@ -104,7 +113,9 @@ def start_tollgate(stack: ExitStack, directory: Path, binary: Path, nodes: int, 
     return Limiter("Tollgate", http, pids, key)
 
 
-def start_nginx_with_redis(stack: ExitStack, directory: Path, per_second: float, burst: int) -> Limiter:
+def start_nginx_with_redis(
+    stack: ExitStack, directory: Path, per_second: float, burst: int, detour: Detour = int
+) -> Limiter:
     """Starts nginx with one worker for each core, and a Redis that writes nothing to disk."""
     http, redis = free_ports(2)
     (directory / "limiter.lua").write_text(Path(__file__).with_name("limiter.lua").read_text())
@@ -119,7 +130,7 @@ def start_nginx_with_redis(stack: ExitStack, directory: Path, per_second: float,
             init_by_lua_block {{ limiter = dofile('{directory}/limiter.lua') }}
             server {{
                 listen {HOST}:{http} reuseport;
-                location / {{ content_by_lua_block {{ limiter({redis}, {per_second}, {burst}) }} }}
+                location / {{ content_by_lua_block {{ limiter({detour(redis)}, {per_second}, {burst}) }} }}
             }}
         }}"""
     )

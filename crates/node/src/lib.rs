@@ -2,7 +2,8 @@
 //! QUIC.
 //!
 //! This crate contains the cluster's disk, clock and network code. The decisions about units are
-//! made in `tollgate_core`. To learn the crate, read [`storage`] for how a write becomes durable,
+//! made in `tollgate_core`, and its tasks run the state machines of `tollgate_node_core`.
+//! To learn the crate, read [`storage`] for how a write becomes durable,
 //! then [`raft`] for how it is committed, then [`server`] for how the parts are started.
 //!
 //! The entry points return boxed futures, because an `async fn` would be compiled again, together
@@ -34,9 +35,8 @@ pub mod storage;
 
 // The paths under which these modules were released. This workspace uses only the full paths.
 pub use base::{clock, fatal, pepper};
-pub use cluster::{
-    confirm, coordinator, digest_check as digests, failure_detector as detector, joining,
-};
-pub use issuer::{self as issuer_task, handover, outgoing};
+pub use cluster::{confirm, coordinator, joining};
+pub use issuer::{self as issuer_task, outgoing};
 pub use raft::{consensus, members};
 pub use raft_types::batch;
+pub use tollgate_node_core::cluster::{digest_check as digests, failure_detector as detector};

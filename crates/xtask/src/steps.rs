@@ -738,6 +738,18 @@ const BY_HAND: &[Step] = &[
         ..CARGO
     },
     Step {
+        name: "distance",
+        shows: "the latency of checks at 0, 80 and 200 ms from the cluster, beside Redis (needs the packages of `visitors`)",
+        before: &["build", "--release"],
+        program: "python3",
+        args: &[
+            "-B",
+            "benches/visitors/distance.py",
+            "target/release/tollgate",
+        ],
+        ..CARGO
+    },
+    Step {
         name: "llm",
         shows: "what the proxy adds to a streamed answer, and its overshoot, beside LiteLLM (needs `cargo xtask setup litellm`)",
         before: &["build", "--release"],

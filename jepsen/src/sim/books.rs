@@ -77,7 +77,16 @@ impl Split {
             }
             sum += *included;
         }
+        // An older edge does not say which quota admitted its units, and they stay included.
+        sum += self.include_latest(self.included.saturating_sub(sum));
         sum - self.included
+    }
+
+    /// Adds units of which nobody said when they were admitted. They count as the latest.
+    fn include_latest(&mut self, units: u64) -> u64 {
+        let since = self.spans.keys().next_back().copied().unwrap_or(0);
+        self.spans.entry(since).or_default().1 += units;
+        units
     }
 }
 
@@ -135,12 +144,14 @@ impl Balance {
 /// The credits, splits and events that the log must lead to.
 #[derive(Default)]
 pub(super) struct Books {
-    /// The overage and the cap of each quota. This is empty at cluster version 1.
+    /// The overage and the cap of each quota.
     overage: BTreeMap<(usize, usize), (Overage, u64)>,
     /// The shadow limits, which have no events.
     pub(super) shadows: BTreeSet<(usize, usize)>,
     /// True from cluster version 4 on. Runs at earlier versions have no credits.
     has_items: bool,
+    /// False at cluster version 1, which divides no usage.
+    has_splits: bool,
     credits: Vec<Credit>,
     splits: BTreeMap<AccountId, Split>,
     events: Vec<(AccountId, u8)>,
@@ -154,17 +165,18 @@ pub(super) struct Books {
 
 impl Books {
     pub(super) fn new(scenario: &Scenario) -> Self {
-        let mut books = Self {
-            has_items: scenario.version >= 4,
-            ..Self::default()
-        };
+        let mut books = Self::default();
         for (customer, limits) in scenario.customers.iter().enumerate() {
-            for (at, limit) in limits.iter().enumerate().filter(|_| scenario.version > 1) {
+            for (at, limit) in limits.iter().enumerate() {
                 (books.overage).insert((customer, at), (limit.overage, limit.cap));
                 (books.shadows).extend(Some((customer, at)).filter(|it| scenario.is_shadow(*it)));
             }
         }
         books
+    }
+
+    pub(super) fn raise_version(&mut self, to: u32) {
+        (self.has_splits, self.has_items) = (to >= 2, to >= 4);
     }
 
     pub(super) fn add_credit(&mut self, limit: (usize, usize), units: u64, expires: u64) {
@@ -232,9 +244,7 @@ impl Books {
         usage: Option<(&SpentLine, Admission)>,
         time: u64,
     ) {
-        let Some((kind, cap)) = self.overage.get(&counter.limit).copied() else {
-            return;
-        };
+        let (kind, cap) = self.overage[&counter.limit];
         let mut split = self.splits.get(account).cloned().unwrap_or_default();
         let (leased, unleased) = usage.map_or((0, 0), |(line, _)| (line.leased, line.unleased));
         let admission = usage.map(|it| it.1).filter(|_| self.has_items);
@@ -242,9 +252,9 @@ impl Books {
             true => split.quota.or(admission.and_then(|it| it.quota)).or(quota),
             false => quota.or(split.quota),
         };
-        let Some(quota) = quota.or(admission.and_then(|it| it.quota)) else {
-            split.included += leased + unleased;
-            split.spans.entry(0).or_default().1 += leased + unleased;
+        let quota = quota.or(admission.and_then(|it| it.quota));
+        let Some(quota) = quota.filter(|_| self.has_splits) else {
+            split.included += split.include_latest(leased + unleased);
             self.splits.insert(account.clone(), split);
             return;
         };
@@ -277,7 +287,7 @@ impl Books {
                 };
                 split.include(since, it.quota.unwrap_or(quota), units)
             }
-            None => units.min(left(&split)),
+            None => split.include_latest(units.min(left(&split))),
         };
         let beyond = units - included;
         let (held, unheld) = (

@@ -19,6 +19,7 @@ use tollgate_core::model::catalog::{
     Allowance, Limit, OnSwitch, OnUnavailable, Overage, Pace, PepperId, Quota, SecretMac,
 };
 use tollgate_core::model::credential::{Composed, RANDOM_BYTES, compose};
+use tollgate_core::model::key_details::SealedSecret;
 use tollgate_core::model::rate::Rate;
 use tollgate_core::model::routes::{ChargeOn, Route};
 use tollgate_core::model::terms::{AfterCrash, LimitTerms, Meter, PlanTerms};
@@ -27,6 +28,7 @@ use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::credit::{Expiry, NewCredit};
 use tollgate_core::protocol::item::TaggedItem;
+use tollgate_node_core::view::Secrets;
 
 /// The meters. The first three are those of the quotas, and nothing limits `bytes`. A rate counts
 /// `pace`, and a concurrency limit counts the requests that have a cost on `slots`.
@@ -39,6 +41,28 @@ pub(super) const THROTTLE: &str = "m0:throttle";
 const SCOPE: &str = "admin";
 /// The most customers of a run.
 const CUSTOMERS_MAX: usize = 4;
+
+/// The name of the simulated cluster.
+pub(super) const CLUSTER: &str = "simulated";
+
+/// What every key stores of its secret.
+const MAC: SecretMac = SecretMac {
+    hmac: [7; 32],
+    pepper: PepperId(1),
+};
+
+/// A pepper under which every secret is right.
+pub(super) struct AnySecret;
+
+impl Secrets for AnySecret {
+    fn mac(&self, _: &[u8; 32]) -> SecretMac {
+        MAC
+    }
+
+    fn open(&self, _: &Name, _: &SealedSecret) -> Option<Vec<u8>> {
+        None
+    }
+}
 
 /// The index of the meter of a customer's quota, which is also its place in the plan.
 pub(super) fn meter_of(quota: usize) -> usize {
@@ -405,10 +429,7 @@ pub(super) fn key_item(id: Name, license: Name) -> Item {
         id,
         license,
         environment: Environment::Live,
-        mac: Some(SecretMac {
-            hmac: [7; 32],
-            pepper: PepperId(1),
-        }),
+        mac: Some(MAC),
     }
 }
 

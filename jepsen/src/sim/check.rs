@@ -412,7 +412,7 @@ impl World {
         match check.purpose {
             Purpose::Probe => self.probe_ended(edge, check.number, outcome),
             Purpose::Shares => self.share_check_ended(edge, check.wants, outcome),
-            _ => {}
+            _ => self.judge_canary(edge, check, outcome),
         }
     }
 

@@ -8,6 +8,7 @@ mod faults;
 use super::catalog;
 use super::edge::Leaving;
 use super::network::Actor;
+use super::node::Node;
 use super::scenario::Scenario;
 use super::script::Script;
 use super::story::{Detail, Story};
@@ -84,6 +85,7 @@ impl Cluster {
                 self.world.slots.insert(Slot::of(id.as_str()));
             }
         }
+        self.world.place_slots();
         self.commit(Change::Apply { items });
     }
 
@@ -257,15 +259,15 @@ impl Cluster {
     /// The units that issuers hold and have not leased to an edge.
     #[must_use]
     pub fn pooled(&self) -> Units {
-        let issuers = self.world.nodes.iter().flat_map(|node| &node.issuer);
+        let issuers = self.world.nodes.iter().flat_map(Node::issuer);
         issuers.map(|issuer| issuer.pooled()).sum()
     }
 
     /// The number of accounts of rates that issuers remember.
     #[must_use]
     pub fn rate_accounts(&self) -> usize {
-        let dividers = self.world.nodes.iter().flat_map(|node| &node.divider);
-        dividers.map(|divider| divider.accounts()).sum()
+        let services = self.world.nodes.iter().flat_map(|node| &node.service);
+        services.map(|it| it.divider().accounts()).sum()
     }
 
     /// The replica that is furthest ahead.

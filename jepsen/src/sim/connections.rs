@@ -5,19 +5,24 @@
 //! delays what the network loses. The other streams are treated worse than QUIC would: their messages
 //! are lost, duplicated and reordered, because the protocol must not depend on them.
 
+use super::catalog;
+use super::edge::Edge;
 use super::network::Actor;
 use super::wire::Wire;
 use super::world::{Event, World};
-use std::collections::{BTreeSet, VecDeque};
-use tollgate_core::base::ids::{Boot, SessionId};
-use tollgate_edge::simulation::LinkEvent;
+use std::collections::VecDeque;
+use tollgate_core::base::ids::{Boot, Incarnation};
+use tollgate_core::protocol::message::{EdgeMessage, Hello, NodeMessage, Sender};
+use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOLS};
+use tollgate_edge::simulation::{Arrival, LinkEvent};
+use tollgate_node_core::output::ConnectionId;
 
 /// A side that hears nothing for this long closes the connection.
 pub(super) const IDLE_MS: u64 = 2000;
 /// How often connections are opened and timed out.
 const TICK_MS: u64 = 100;
-/// How much later a message of the Control stream arrives if the network loses it.
-const RETRANSMIT_MS: u64 = 100;
+/// An edge waits this long for the `Hello` of a node.
+const HELLO_MS: u64 = 3000;
 /// The pause before an edge connects again.
 const BACKOFF_MS: (u64, u64) = (50, 400);
 
@@ -37,10 +42,6 @@ pub(super) struct Connection {
     pub(super) node: usize,
     /// The edge's side and the node's.
     sides: [Side; 2],
-    /// The boot that the edge has named, and its session once the node knows that.
-    pub(super) bound: Option<(Boot, Option<SessionId>)>,
-    /// The numbers of the edge's proposals that have no reply yet.
-    pub(super) unanswered: BTreeSet<u64>,
 }
 
 impl Connection {
@@ -61,7 +62,11 @@ pub(super) struct Link {
     pub(super) connection: Option<u64>,
     /// True once the edge has accepted that connection.
     pub(super) is_up: bool,
+    /// When it may connect, or when it has.
     dials_at: u64,
+    /// The boot in the node's `Hello`, and whether the handshake has ended.
+    boot: Boot,
+    is_greeted: bool,
 }
 
 impl World {
@@ -93,7 +98,9 @@ impl World {
         // Only the edge sends pings, so it hears something only if the node hears it.
         let is_edge = side == 0;
         let is_reset = is_edge && hears && is_heard && !is_known;
-        if is_reset || self.now > heard_at + IDLE_MS {
+        let link = self.edges[connection.edge].links[connection.node];
+        let is_ignored = is_edge && !link.is_greeted && self.now > link.dials_at + HELLO_MS;
+        if is_reset || is_ignored || self.now > heard_at + IDLE_MS {
             return self.close(id, actor);
         }
         if hears && is_known && (is_heard || !is_edge) {
@@ -117,7 +124,7 @@ impl World {
                 && self.network.reaches(ends[0], ends[1])
                 && self.network.reaches(ends[1], ends[0])
                 && self.nodes[node].boot.is_some()
-                && self.nodes[node].handover.leaving_since.is_none()
+                && !self.nodes[node].leaving.is_some_and(|it| it.is_stopping)
         };
         if link.connection.is_some() || self.now < link.dials_at || !can_connect() {
             return;
@@ -132,13 +139,101 @@ impl World {
             edge,
             node,
             sides: ends.map(side),
-            bound: None,
-            unanswered: BTreeSet::new(),
         };
         let id = self.next_number();
         self.connections.insert(id, connection);
-        self.edges[edge].links[node].connection = Some(id);
-        self.welcome(id, node);
+        self.edges[edge].links[node] = Link {
+            connection: Some(id),
+            dials_at: self.now,
+            ..Link::default()
+        };
+        let round_trip_ms =
+            2 * (self.network.distance_ms(ends.into()) + self.network.profile.delay_ms.1);
+        self.nodes[node].serve(self.now, |service, now, view| {
+            service.handle_connected(
+                now,
+                view,
+                ConnectionId(id),
+                catalog::name(&Edge::identity(edge)),
+            );
+            service.set_round_trip(ConnectionId(id), round_trip_ms);
+        });
+        let hello = Hello {
+            cluster: catalog::name(catalog::CLUSTER),
+            incarnation: None,
+            sender: Sender::Edge { boot: None },
+            versions: EDGE_PROTOCOLS,
+        };
+        self.send_to_node(edge, node, EdgeMessage::Hello(hello));
+    }
+
+    /// Sends a message of an edge, if it has a connection to that node.
+    pub(super) fn send_to_node(&mut self, edge: usize, node: usize, mut message: EdgeMessage) {
+        if let EdgeMessage::Hello(hello) = &mut message {
+            hello.versions.1 = self.scenario.protocol(edge);
+        }
+        if let Some(id) = self.edges[edge].links[node].connection {
+            self.see_sent(edge, node, &message);
+            self.send(
+                Actor::Edge(edge),
+                Actor::Node(node),
+                Wire::ToNode(id, message),
+            );
+        }
+    }
+
+    /// Passes a message to an edge, unless that has closed the connection.
+    pub(super) fn edge_receives(
+        &mut self,
+        edge: usize,
+        node: usize,
+        id: u64,
+        mut message: NodeMessage,
+    ) {
+        let (link, protocol) = (
+            &mut self.edges[edge].links[node],
+            self.scenario.protocol(edge),
+        );
+        if link.connection != Some(id) {
+            return;
+        }
+        if let NodeMessage::Cluster(info) = &mut message {
+            // An older edge uses nothing of the versions that came after its release.
+            info.0.version = info.0.version.min(protocol.into());
+        }
+        let (node, incarnation) = (self.nodes[node].id(), Incarnation(1));
+        if link.is_greeted {
+            self.see_received(edge, &message);
+            return self.tell_edge(edge, LinkEvent::Message(node, message));
+        }
+        let info = match message {
+            NodeMessage::Hello(Hello {
+                sender: Sender::Node { boot, .. },
+                ..
+            }) => {
+                (link.boot, link.is_greeted) = (boot, protocol < EDGE_PROTOCOL_2);
+                None
+            }
+            NodeMessage::Cluster(info) => {
+                link.is_greeted = true;
+                Some(info.0)
+            }
+            // This is for an earlier connection of the same boot, on another stream.
+            _ => return,
+        };
+        if link.is_greeted {
+            let boot = link.boot;
+            self.tell_edge(
+                edge,
+                LinkEvent::Up(Arrival {
+                    node,
+                    boot,
+                    incarnation,
+                    info,
+                    protocol,
+                }),
+            );
+        }
     }
 
     /// Closes one side of a connection, and tells its process. The other side finds out later.
@@ -146,7 +241,7 @@ impl World {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
-        let (edge, node, bound) = (connection.edge, connection.node, connection.bound);
+        let (edge, node) = (connection.edge, connection.node);
         let side = connection.side(actor);
         let (was_open, start) = (side.heard_at.take().is_some(), side.start);
         if connection.sides.iter().all(|side| side.heard_at.is_none()) {
@@ -156,8 +251,8 @@ impl World {
             return;
         }
         (self.story).tell(self.now, || format!("* {actor} closes e{edge}–n{node}"));
-        match (actor, bound) {
-            (Actor::Edge(_), _) => {
+        match actor {
+            Actor::Edge(_) => {
                 let backoff_ms = self.random.network.between(BACKOFF_MS.0, BACKOFF_MS.1);
                 self.edges[edge].links[node] = Link {
                     dials_at: self.now + backoff_ms,
@@ -166,8 +261,11 @@ impl World {
                 let down = LinkEvent::Down(self.nodes[node].id(), "closed".to_owned());
                 self.tell_edge(edge, down);
             }
-            (Actor::Node(_), Some((boot, _))) => self.unbind(node, boot, id),
-            (Actor::Node(_), None) => {}
+            Actor::Node(_) => {
+                self.nodes[node].serve(self.now, |service, _, _| {
+                    service.handle_disconnected(ConnectionId(id))
+                });
+            }
         }
     }
 
@@ -188,10 +286,10 @@ impl World {
     }
 
     /// Puts a message on the Control stream of a connection.
-    pub(super) fn send_in_order(&mut self, id: u64, to: Actor, wire: Wire) {
+    pub(super) fn send_in_order(&mut self, id: u64, (from, to): (Actor, Actor), wire: Wire) {
         let rng = &mut self.random.network;
         let is_lost = rng.chance(self.network.profile.loss);
-        let delay = self.network.delay(rng) + u64::from(is_lost) * RETRANSMIT_MS;
+        let delay = self.network.delay(rng, (from, to), is_lost);
         if let Some(connection) = self.connections.get_mut(&id) {
             (connection.side(to).incoming).push_back((self.now + delay, wire));
             self.at(delay, Event::Flow { id, to });

@@ -11,7 +11,6 @@ use super::nemesis::Undo;
 use super::network::Actor;
 use super::requests::Request;
 use super::situations::Situation;
-use super::wire::Wire;
 use super::world::{Event, World};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,7 +28,7 @@ use tollgate_edge::{EdgeConfig, Left, NodeConfig, TlsConfig};
 pub(super) const KEEPALIVE_MS: u64 = 1000;
 /// The most usage, in ms, that an edge with a journal may lose in a crash.
 pub(super) const JOURNAL_INTERVAL_MS: u64 = 1000;
-/// How long a check waits.
+/// How long a check waits, unless four round trips are longer, as the manual demands.
 const COLD_DEADLINE_MS: u64 = 1500;
 /// How long a graceful shutdown may take.
 const CLOSE_MS: u64 = 10_000;
@@ -170,7 +169,7 @@ impl World {
             address: String::new(),
         };
         EdgeConfig {
-            cluster: catalog::name("simulated"),
+            cluster: catalog::name(catalog::CLUSTER),
             nodes: self.nodes.iter().map(node).collect(),
             tls: TlsConfig {
                 ca: PathBuf::new(),
@@ -181,7 +180,9 @@ impl World {
             journal_interval: Duration::from_millis(JOURNAL_INTERVAL_MS),
             report_spacing: Duration::from_millis(self.scenario.report_spacing_ms),
             keepalive: Duration::from_millis(KEEPALIVE_MS),
-            cold_deadline: Duration::from_millis(COLD_DEADLINE_MS),
+            cold_deadline: Duration::from_millis(
+                COLD_DEADLINE_MS.max(4 * self.scenario.round_trip_ms()),
+            ),
             max_stale: Duration::from_millis(self.scenario.max_stale_ms),
         }
     }
@@ -295,21 +296,6 @@ impl World {
         }
     }
 
-    /// Passes a message to an edge, unless that has closed the connection.
-    pub(super) fn edge_receives(&mut self, number: usize, node: usize, wire: Wire) {
-        let current = self.edges[number].links[node].connection;
-        match wire {
-            Wire::Welcome(id, arrival) if current == Some(id) => {
-                self.tell_edge(number, LinkEvent::Up(arrival));
-            }
-            Wire::ToEdge(id, message) if current == Some(id) => {
-                self.see_received(number, &message);
-                self.tell_edge(number, LinkEvent::Message(self.nodes[node].id(), message));
-            }
-            _ => {}
-        }
-    }
-
     /// Carries out what an edge does, and polls its tasks, until it has to wait.
     pub(super) fn run_edge(&mut self, number: usize) {
         for round in 0.. {
@@ -420,14 +406,14 @@ impl World {
         let (edge, me) = (&mut self.edges[number], Actor::Edge(number));
         match action {
             EdgeAction::Link(LinkOutput::Send(node, message)) => {
-                let node = node_number(node);
-                if let Some(id) = edge.links[node].connection {
-                    self.see_sent(number, node, &message);
-                    self.send(me, Actor::Node(node), Wire::ToNode(id, message));
-                }
+                self.send_to_node(number, node_number(node), message)
             }
             EdgeAction::Link(LinkOutput::Accept(node)) => {
                 edge.links[node_number(node)].is_up = true;
+            }
+            // A replica that is behind may not know the id that a raise has given to the cluster.
+            EdgeAction::Link(LinkOutput::Disconnect(node, _)) if self.scenario.version == 1 => {
+                self.close_all(me, Some(Actor::Node(node_number(node))));
             }
             EdgeAction::Link(
                 LinkOutput::Disconnect(node, reason) | LinkOutput::Unrelated(node, reason),

@@ -8,7 +8,7 @@ use super::check::{Check, Outcome, Purpose};
 use super::edge::Leaving;
 use super::meters;
 use super::naive::goes_at;
-use super::node::{Node, TIME_MS};
+use super::node::Node;
 use super::sleep::LONG_MS;
 use super::terms::USERS;
 use super::world::{Event, World};
@@ -19,6 +19,7 @@ use tollgate_core::model::catalog::Overage;
 use tollgate_core::model::terms::UNCAPPED;
 use tollgate_core::quota::issuer::Issuer;
 use tollgate_edge::SessionState;
+use tollgate_node_core::cluster::coordinator::TICK_MS;
 
 /// How long the cluster has to settle everything once all is healed.
 const SETTLE_MS: u64 = 30_000;
@@ -141,6 +142,7 @@ impl World {
         self.set_clocks_right();
         for node in 0..self.nodes.len() {
             self.nodes[node].lags_until = 0;
+            self.mend_disk(node, u32::MAX);
             self.at(1, Event::StartNode { node });
         }
         for edge in 0..self.edges.len() {
@@ -173,7 +175,7 @@ impl World {
         }
         let index = self.raft.index();
         for node in &self.nodes {
-            if !node.up || node.handover.leaving_since.is_some() {
+            if !node.up || node.leaving.is_some() {
                 return Some(format!("n{} is away", node.number));
             }
             if node.ledger.index() < index {
@@ -534,7 +536,7 @@ impl World {
     /// clock yet is late by the drift of its own, and so is its first tick.
     fn forgets_in_ms(&self) -> u64 {
         let is_late = self.scenario.clocks_set.is_some();
-        QUIET_MS + if is_late { TIME_MS } else { 0 }
+        QUIET_MS + if is_late { TICK_MS } else { 0 }
     }
 
     /// Of windows that are over no replica has a row, no issuer a book, no edge a cell.
@@ -547,7 +549,7 @@ impl World {
             let rows = rows.map(|(account, _)| account);
             let old = rows.filter(|account| truth.is_stale(account, woke, goes_at));
             left.extend(old.map(|account| (account.clone(), format!("a row at n{}", node.number))));
-            let books = node.issuer.iter().flat_map(|issuer| issuer.accounts());
+            let books = node.issuer().into_iter().flat_map(Issuer::accounts);
             let old = books.filter(|account| truth.is_stale(account, woke, ends));
             left.extend(
                 old.map(|account| (account.clone(), format!("a book at n{}", node.number))),
@@ -610,6 +612,6 @@ fn ends(counter: &Counter) -> u64 {
 
 /// Issuers with units in a pool. Mostly there are none, and to look for one account takes longer.
 fn pooling(nodes: &[Node]) -> impl Iterator<Item = &Issuer> {
-    let issuers = nodes.iter().filter_map(|node| node.issuer.as_ref());
+    let issuers = nodes.iter().filter_map(Node::issuer);
     issuers.filter(|issuer| issuer.pooled() > 0)
 }

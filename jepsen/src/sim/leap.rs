@@ -55,6 +55,9 @@ impl World {
                     self.reach(Situation::IssuersClockLeaps);
                 }
                 self.nodes[number].leap(ms);
+                if self.runs(actor) {
+                    self.run_node(number);
+                }
             }
             Actor::Edge(number) => {
                 if self.edges[number].seen.holds_units() {

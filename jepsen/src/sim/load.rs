@@ -65,7 +65,8 @@ impl World {
             true => scenario.hot_edges,
             false => scenario.edges,
         };
-        let (edge, customer) = (work.index(edges), work.index(scenario.customers.len()));
+        let customers = scenario.canary().unwrap_or(scenario.customers.len());
+        let (edge, customer) = (work.index(edges), work.index(customers));
         let (limits, terms) = (&scenario.customers[customer], scenario.terms[customer]);
         let only = work.chance(600).then(|| work.index(limits.len()));
         let least = limits.iter().map(|limit| limit.quota).min().unwrap_or(1);

@@ -1,5 +1,5 @@
-//! A deterministic simulator that runs whole clusters in virtual time: real edges, and the core's
-//! state machines inside a model of a node.
+//! A deterministic simulator that runs whole clusters in virtual time: the real state machines of
+//! edges and nodes.
 //!
 //! Nodes, edges, the network, disks and a model of Raft run on one thread. After every event, an
 //! observer that shares no code with the core checks the protocol's promises. The same seed always
@@ -33,8 +33,10 @@ mod naive;
 mod nemesis;
 mod network;
 mod node;
+mod outage;
 mod parts;
 mod pause;
+mod proposals;
 mod raft;
 mod refunds;
 mod requests;

@@ -257,6 +257,9 @@ impl Naive {
         if !self.changes.insert(key) {
             return;
         }
+        if let Change::RaiseClusterVersion { to } = command.change {
+            return self.books.raise_version(to);
+        }
         if let Change::AddCredit(credit) = &command.change {
             let expires = credit.expires.map_or(u64::MAX, |e| e.time(self.time).0);
             let limit = catalog::counted(&credit.license, &credit.meter);

@@ -6,7 +6,6 @@ use super::edge::Leaving;
 use super::network::Actor;
 use super::scenario::Fault;
 use super::situations::Situation;
-use super::wire::Asker;
 use super::world::{Event, World};
 use tollgate_core::base::ids::{Incarnation, Slot};
 use tollgate_core::protocol::command::{Assign, Command, OpenSession};
@@ -17,6 +16,7 @@ use tollgate_core::protocol::message::Lease;
 pub(super) enum Undo {
     Mend(Vec<(Actor, Actor)>),
     StartNode(usize),
+    MendDisk(usize),
     /// Not an end: a crash that was planned for a certain moment.
     CrashEdge(usize),
 }
@@ -71,6 +71,17 @@ impl World {
                     _ => {}
                 }
                 self.cut(links);
+            }
+            Fault::CutNodeOneWay => {
+                let (is_deaf, lasts_ms) = (
+                    self.random.faults.chance(500),
+                    self.random.faults.pick(&CUTS_MS),
+                );
+                self.cut_one_way(node, is_deaf, lasts_ms);
+            }
+            Fault::HangDisk => {
+                let lasts_ms = self.random.faults.pick(&CUTS_MS);
+                self.hang_disk(node, lasts_ms);
             }
             Fault::CrashNode => {
                 self.crash_node(node);
@@ -142,6 +153,36 @@ impl World {
         self.cut(links);
     }
 
+    /// Lets a node hear no other node, or lets none hear it.
+    pub(super) fn cut_one_way(&mut self, node: usize, is_deaf: bool, lasts_ms: u64) {
+        let others = (0..self.nodes.len()).filter(|other| *other != node);
+        let link = |other| both(Actor::Node(node), Actor::Node(other))[usize::from(is_deaf)];
+        self.cut_for(others.map(link).collect(), lasts_ms);
+    }
+
+    pub(super) fn hang_disk(&mut self, node: usize, lasts_ms: u64) {
+        (self.story).tell(self.now, || {
+            format!("* the disk of n{node} hangs for {lasts_ms} ms")
+        });
+        self.nodes[node].disk_hangs += 1;
+        self.at(lasts_ms, Event::Undo(Undo::MendDisk(node)));
+    }
+
+    /// Ends so many of the hangs of a disk, after which the replica catches up.
+    pub(super) fn mend_disk(&mut self, number: usize, hangs: u32) {
+        let node = &mut self.nodes[number];
+        node.disk_hangs = node.disk_hangs.saturating_sub(hangs);
+        let (start, index) = (node.start, node.heard_index);
+        self.at(
+            0,
+            Event::Apply {
+                node: number,
+                start,
+                index,
+            },
+        );
+    }
+
     /// An edge reaches no node for so long.
     pub(super) fn cut_edge(&mut self, edge: usize, lasts_ms: u64) {
         let nodes = 0..self.nodes.len();
@@ -169,6 +210,7 @@ impl World {
                     .tell(self.now, || format!("* mend {}", spell(&links)));
                 self.network.mend(&links);
             }
+            Undo::MendDisk(node) => self.mend_disk(node, 1),
             Undo::StartNode(node) => self.start_node(node),
             Undo::CrashEdge(edge) => self.crash_and_restart(edge),
         }
@@ -226,7 +268,7 @@ impl World {
             boot,
         };
         if self.runs(Actor::Node(from)) {
-            self.propose(from, Asker::Node, Command::Assign(assign));
+            self.propose(from, Command::Assign(assign));
         }
     }
 
@@ -266,7 +308,7 @@ impl World {
         };
         let leader = self.raft.leader;
         if let Some(leader) = leader.filter(|leader| self.runs(Actor::Node(*leader))) {
-            self.propose(leader, Asker::Nobody, Command::OpenSession(open));
+            self.propose(leader, Command::OpenSession(open));
         }
     }
 }

@@ -2,8 +2,13 @@
 //! messages.
 
 use super::rng::Rng;
-use super::wire::{Stream, Wire};
+use super::scenario::Scenario;
+use super::wire::Wire;
 use std::fmt;
+use tollgate_node_core::output::Stream;
+
+/// QUIC sends a lost packet again after a round trip and this time.
+const RETRANSMIT_MS: u64 = 50;
 
 /// A process that sends and receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +62,10 @@ pub(super) struct Network {
     pub(super) recorded: Option<Vec<(u64, Actor, Wire)>>,
     nodes: usize,
     actors: usize,
+    /// How much longer each edge's messages take, in either direction.
+    pub(super) distances_ms: Vec<u64>,
+    /// True if a lost message of any stream is sent again, as with QUIC.
+    is_reliable: bool,
     /// How many cuts forbid each direction.
     cuts: Vec<u32>,
     /// Messages of a link arrive in the order they were sent, on each of its streams: in runs without faults.
@@ -66,17 +75,25 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) fn new(nodes: usize, edges: usize, profile: Profile) -> Self {
-        let actors = nodes + edges;
+    pub(super) fn new(scenario: &Scenario) -> Self {
+        let (nodes, actors, profile) = (
+            scenario.nodes,
+            scenario.nodes + scenario.edges,
+            scenario.profile,
+        );
         Self {
+            distances_ms: (0..scenario.edges)
+                .map(|edge| scenario.distance_ms(edge))
+                .collect(),
+            is_reliable: scenario.outage.is_some(),
             profile,
             loses: None,
             recorded: None,
             nodes,
             actors,
             cuts: vec![0; 2 * nodes * actors],
-            in_order: profile.is_clean(),
-            last: vec![0; 2 * nodes * actors * Stream::COUNT],
+            in_order: profile.is_clean() || scenario.outage.is_some(),
+            last: vec![0; 2 * nodes * actors * Stream::ALL.len()],
         }
     }
 
@@ -128,28 +145,40 @@ impl Network {
         if from == to {
             return [Some(0), None];
         }
-        if !self.reaches(from, to) || rng.chance(self.profile.loss) {
+        // Between nodes, three in four losses only delay a call. The others stand for broken connections.
+        let is_between_nodes = matches!((from, to), (Actor::Node(_), Actor::Node(_)));
+        let is_lost = rng.chance(self.profile.loss);
+        let is_repeated = self.is_reliable || (is_lost && is_between_nodes && rng.chance(750));
+        if !self.reaches(from, to) || (is_lost && !is_repeated) {
             return [None, None];
         }
-        let mut first = self.delay(rng);
-        let second = rng
-            .chance(self.profile.duplication)
-            .then(|| self.delay(rng));
+        let mut first = self.delay(rng, (from, to), is_lost);
+        let second =
+            (rng.chance(self.profile.duplication)).then(|| self.delay(rng, (from, to), false));
         if self.in_order {
-            let at = self.at(from, to) * Stream::COUNT + stream as usize;
+            let at = self.at(from, to) * Stream::ALL.len() + stream as usize;
             self.last[at] = self.last[at].max(now + first);
             first = self.last[at] - now;
         }
         [Some(first), second]
     }
 
-    pub(super) fn delay(&self, rng: &mut Rng) -> u64 {
-        let slow = rng.chance(self.profile.slow);
-        let (low, high) = if slow {
-            self.profile.slow_ms
-        } else {
-            self.profile.delay_ms
+    /// The least that a message takes beyond the delay of the profile.
+    pub(super) fn distance_ms(&self, link: (Actor, Actor)) -> u64 {
+        match link {
+            (Actor::Edge(edge), _) | (_, Actor::Edge(edge)) => self.distances_ms[edge],
+            _ => 0,
+        }
+    }
+
+    /// How long a message takes, whose first packet may be lost.
+    pub(super) fn delay(&self, rng: &mut Rng, link: (Actor, Actor), is_lost: bool) -> u64 {
+        let (low, high) = match rng.chance(self.profile.slow) {
+            true => self.profile.slow_ms,
+            false => self.profile.delay_ms,
         };
-        rng.between(low, high)
+        let distance_ms = self.distance_ms(link);
+        let repeat_ms = 2 * (distance_ms + self.profile.delay_ms.1) + RETRANSMIT_MS;
+        rng.between(low, high) + distance_ms + u64::from(is_lost) * repeat_ms
     }
 }

@@ -237,10 +237,6 @@ impl World {
         self.story.tell(self.now, || format!("* {actor} goes on"));
         self.truth.paused(actor, lasted_ms);
         self.note_pause(actor, &pause, lasted_ms);
-        if let Actor::Node(node) = actor {
-            // A leader's own stall is nobody's silence.
-            self.nodes[node].led_since = self.now;
-        }
         for Unsent { to, to_start, wire } in pause.unsent {
             // It was meant for the process that ran then.
             if self.start_of(to) == Some(to_start) {

@@ -8,11 +8,13 @@
 
 use super::network::Actor;
 use super::situations::Situation;
-use super::wire::{Asker, Wire};
+use super::wire::Wire;
 use super::world::{Event, World};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use tollgate_core::base::ids::NodeId;
 use tollgate_core::protocol::command::{Command, Entry};
+use tollgate_node_core::cluster::digest_check::DigestQuestion;
 
 /// How long after a leader's loss another is elected.
 const ELECTION_MS: (u64, u64) = (250, 900);
@@ -21,19 +23,18 @@ const COMMIT_MS: (u64, u64) = (2, 15);
 /// Repeat of the workload's own changes until they are in the log.
 const CHANGE_REPEAT_MS: u64 = 300;
 
-/// Who asked for a command, for the reply.
-#[derive(Clone, Debug)]
+/// Who waits for the reply to a command. No other proposal of the run has the same number.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Proposal {
     pub(super) node: usize,
-    pub(super) start: u32,
-    pub(super) asker: Asker,
+    pub(super) number: u64,
 }
 
 /// An entry that is not committed yet.
 #[derive(Clone, Debug)]
 pub(super) struct Pending {
     entry: Entry,
-    proposals: Vec<Proposal>,
+    proposals: Vec<Option<Proposal>>,
     ready_at: u64,
     /// A majority could be reached when it was appended: another leader may have it.
     replicated: bool,
@@ -43,7 +44,7 @@ pub(super) struct Pending {
 #[derive(Clone, Debug)]
 pub(super) struct Committed {
     pub(super) entry: Rc<Entry>,
-    pub(super) proposals: Rc<Vec<Proposal>>,
+    pub(super) proposals: Rc<Vec<Option<Proposal>>>,
     /// Who committed it: only that process answers.
     pub(super) leader: (usize, u32),
 }
@@ -55,7 +56,7 @@ pub(super) struct Leadership {
     pub(super) believes: Option<(u64, usize)>,
     /// The term it believes to lead.
     pub(super) leads: Option<u64>,
-    pub(super) batch: Vec<(Proposal, Command)>,
+    pub(super) batch: Vec<(Option<Proposal>, Command)>,
     pub(super) flushing: bool,
     pub(super) pending: VecDeque<Pending>,
 }
@@ -65,6 +66,8 @@ pub(super) struct Raft {
     pub(super) term: u64,
     pub(super) leader: Option<usize>,
     pub(super) log: Vec<Committed>,
+    /// The last entry that each node is known to have stored.
+    pub(super) stored: BTreeMap<NodeId, u64>,
     election_at: Option<u64>,
     /// Changes of the workload, proposed again until they are committed.
     asked: VecDeque<(Command, Option<u64>)>,
@@ -76,6 +79,7 @@ impl Raft {
             term: 0,
             leader: None,
             log: Vec::new(),
+            stored: BTreeMap::new(),
             election_at: None,
             asked: VecDeque::new(),
         }
@@ -96,27 +100,55 @@ impl Raft {
 }
 
 impl World {
+    /// Whether a node can store the entries of a leader, and tell it so.
+    fn follows(&self, node: usize, leader: usize) -> bool {
+        let (own, other) = (Actor::Node(node), Actor::Node(leader));
+        self.runs(own)
+            && self.nodes[node].disk_hangs == 0
+            && self.network.reaches(own, other)
+            && self.network.reaches(other, own)
+    }
+
     /// Whether a node reaches a majority, both ways.
     pub(super) fn has_majority(&self, node: usize) -> bool {
-        let me = Actor::Node(node);
-        let reached = (0..self.nodes.len()).filter(|other| {
-            let other_actor = Actor::Node(*other);
-            self.runs(other_actor)
-                && self.network.reaches(me, other_actor)
-                && self.network.reaches(other_actor, me)
-        });
-        self.runs(me) && reached.count() * 2 > self.nodes.len()
+        let reached = (0..self.nodes.len()).filter(|other| self.follows(*other, node));
+        self.follows(node, node) && reached.count() * 2 > self.nodes.len()
+    }
+
+    /// Whether a node can prove that it leads.
+    pub(super) fn leads(&self, node: usize) -> bool {
+        self.raft.leader == Some(node)
+            && self.nodes[node].raft.leads == Some(self.raft.term)
+            && self.has_majority(node)
+    }
+
+    /// Tells the state machines of a node that it knows of a new term.
+    fn begin_term(&mut self, number: usize, term: u64, leader: usize) {
+        let id = self.nodes[leader].id();
+        let node = &mut self.nodes[number];
+        (node.raft.believes, node.must_look) = (Some((term, leader)), true);
+        (
+            node.standing.term,
+            node.standing.leader,
+            node.standing.is_leader,
+        ) = (term, Some(id), leader == number);
+        self.end_sent_proposals(number);
+        self.run_node(number);
     }
 
     /// Every 50 ms: elections, heartbeats, repeats of the workload's changes.
     pub(super) fn raft_tick(&mut self) {
         self.at(50, Event::RaftTick);
-        let leads = |leader: usize| self.nodes[leader].raft.leads == Some(self.raft.term);
-        let well = self
-            .raft
-            .leader
-            .is_some_and(|leader| leads(leader) && self.has_majority(leader));
-        if well {
+        if let Some(leader) = self.raft.leader.filter(|leader| self.leads(*leader)) {
+            for node in 0..self.nodes.len() {
+                let index = if self.follows(node, leader) {
+                    self.raft.index()
+                } else {
+                    0
+                };
+                let stored = self.raft.stored.entry(self.nodes[node].id()).or_default();
+                *stored = index.max(*stored);
+            }
             self.raft.election_at = None;
         } else {
             let due = match self.raft.election_at {
@@ -163,16 +195,24 @@ impl World {
             self.nodes[chosen].raft.pending.clear();
         }
         self.nodes[chosen].raft.leads = Some(term);
-        self.nodes[chosen].raft.believes = Some((term, chosen));
+        self.begin_term(chosen, term, chosen);
+        // The nodes of a new cluster tell their clocks before anything is proposed.
+        for node in (0..self.nodes.len()).filter(|_| term == 1) {
+            let (wall, from, own) = (self.wall(node), self.nodes[node].id(), self.wall(chosen));
+            let leader = &mut self.nodes[chosen];
+            (leader.coordinator).handle_question(
+                leader.mono.read(self.now),
+                own,
+                from,
+                DigestQuestion::of_clock(wall),
+            );
+        }
         self.lead(chosen);
     }
 
     /// A leader that leaves in order has all its entries with a majority, and then lets another lead.
     pub(super) fn hand_over_leadership(&mut self, number: usize) {
-        let leads = self.raft.leader == Some(number)
-            && self.nodes[number].raft.leads == Some(self.raft.term)
-            && self.has_majority(number);
-        if !leads {
+        if !self.leads(number) {
             return;
         }
         for pending in std::mem::take(&mut self.nodes[number].raft.pending) {
@@ -225,7 +265,7 @@ impl World {
         if raft.believes.is_some_and(|(known, _)| known > term) {
             return;
         }
-        raft.believes = Some((term, leader));
+        let is_new = raft.believes != Some((term, leader));
         if raft.leads.is_some_and(|mine| mine < term) {
             raft.leads = None;
             raft.pending.clear();
@@ -233,6 +273,9 @@ impl World {
             self.story.tell(self.now, || {
                 format!("* n{node} learns that n{leader} leads")
             });
+        }
+        if is_new {
+            self.begin_term(node, term, leader);
         }
         if index > self.nodes[node].heard_index {
             self.apply_later(node, index);
@@ -254,26 +297,18 @@ impl World {
         self.at(lag, Event::Apply { node, start, index });
     }
 
-    /// A command for the leader, from a node that may be it.
-    pub(super) fn propose(&mut self, node: usize, asker: Asker, command: Command) {
-        let Some((_, leader)) = self.nodes[node].raft.believes else {
-            return;
-        };
-        if leader == node {
-            let start = self.nodes[node].start;
-            self.enqueue(node, Proposal { node, start, asker }, command);
-        } else {
-            let wire = Wire::Forward {
-                start: self.nodes[node].start,
-                asker,
-                command: Box::new(command),
-            };
-            self.send(Actor::Node(node), Actor::Node(leader), wire);
+    /// Proposes a command at a node, of which nobody waits for the reply.
+    pub(super) fn propose(&mut self, node: usize, command: Command) {
+        if let Some((_, leader)) = self.nodes[node].raft.believes
+            && self.runs(Actor::Node(leader))
+            && self.network.reaches(Actor::Node(node), Actor::Node(leader))
+        {
+            self.enqueue(leader, None, command);
         }
     }
 
     /// A leader takes a command into its next batch.
-    pub(super) fn enqueue(&mut self, node: usize, proposal: Proposal, command: Command) {
+    pub(super) fn enqueue(&mut self, node: usize, proposal: Option<Proposal>, command: Command) {
         if self.nodes[node].raft.leads.is_none() {
             return;
         }
@@ -302,7 +337,6 @@ impl World {
         let time = self.leader_time(node);
         let (proposals, commands): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let entry = Entry { time, commands };
-        self.acknowledge_early(node, &entry, &proposals);
         let replicated = self.has_majority(node);
         let delay = match self.commits_fast() {
             true => 0,
@@ -377,6 +411,7 @@ impl World {
         if let Some(measuring) = &mut self.measuring {
             measuring.traffic.count_batch(&entry);
         }
+        self.note_raise(&entry);
         self.truth.hear_time(self.now, entry.time, self.raft.term);
         self.truth.commit(&entry);
         self.note_setup(&entry);
@@ -417,7 +452,7 @@ impl World {
         if due(*at) {
             *at = Some(now);
             let command = command.clone();
-            self.propose(leader, Asker::Nobody, command);
+            self.propose(leader, command);
         }
     }
 }

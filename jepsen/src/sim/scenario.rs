@@ -6,16 +6,17 @@
 
 use super::calendar::{TURNS, Turn};
 use super::clock::WallClocks;
-use super::confirm;
 use super::edge::KEEPALIVE_MS;
 use super::network::Profile;
+use super::outage::Outage;
 use super::rng::Rng;
 use super::shares;
 use super::terms::Terms;
 use super::wall::ClocksSet;
 use tollgate_core::model::catalog::Overage;
+use tollgate_core::model::share::CONFIRMATION_TTL_MS;
 use tollgate_core::model::window::Window;
-use tollgate_core::protocol::version::CLUSTER_VERSION;
+use tollgate_core::protocol::version::{CLUSTER_VERSION, EDGE_PROTOCOL};
 
 /// The limits a run draws from.
 const LIMITS: [u64; 6] = [1, 3, 100, 100, 1000, 1_000_000];
@@ -34,6 +35,9 @@ pub(super) const PLANS: usize = 3;
 
 /// How long a message takes; there and back always less than a recall waits.
 const DELAYS_MS: [(u64, u64); 3] = [(1, 4), (1, 20), (5, 80)];
+
+/// How much longer the messages of a distant edge take. The last makes round trips of up to 600 ms.
+const DISTANCES_MS: [u64; 4] = [40, 100, 175, 296];
 
 /// Which faults a run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,9 +74,13 @@ pub(super) enum Fault {
     Silence,
     /// An issuer takes units in, its answer is lost, and the slot moves.
     LoseSurrender,
+    /// A node hears no other node, or none hears it.
+    CutNodeOneWay,
+    /// A node runs, but its disk takes no entries.
+    HangDisk,
 }
 
-const FAULTS: [Fault; 16] = [
+const FAULTS: [Fault; 18] = [
     Fault::IsolateNode,
     Fault::IsolateLeader,
     Fault::SplitNodes,
@@ -89,6 +97,8 @@ const FAULTS: [Fault; 16] = [
     Fault::FenceEdge,
     Fault::Silence,
     Fault::LoseSurrender,
+    Fault::CutNodeOneWay,
+    Fault::HangDisk,
 ];
 
 /// What the edges keep on disk.
@@ -111,7 +121,7 @@ pub(super) struct LimitSpec {
 
 impl LimitSpec {
     /// A quota without a window and without overage.
-    fn balance(quota: u64) -> Self {
+    pub(super) fn balance(quota: u64) -> Self {
         Self {
             quota,
             window: Window::Open,
@@ -177,8 +187,15 @@ pub(super) struct Scenario {
     pub(super) switch_gap_ms: Option<(u64, u64)>,
     /// True if plans have overage, and licenses get credits.
     pub(super) licensing: bool,
-    /// The cluster version.
+    /// The cluster version at the start, and when it is raised to the newest.
     pub(super) version: u32,
+    pub(super) raises_at: Option<u64>,
+    /// The protocol version of the edges with odd numbers.
+    pub(super) older_protocol: u16,
+    /// How far away the edges are, apart from every third one.
+    pub(super) distance_ms: u64,
+    /// The one fault of a run that checks how soon service returns while it lasts.
+    pub(super) outage: Option<Outage>,
     pub(super) has_routes: bool,
     /// The further terms of each customer.
     pub(super) terms: Vec<Terms>,
@@ -225,6 +242,10 @@ impl Scenario {
             switch_gap_ms: None,
             licensing: false,
             version: CLUSTER_VERSION,
+            raises_at: None,
+            older_protocol: EDGE_PROTOCOL,
+            distance_ms: 0,
+            outage: None,
             has_routes: false,
             terms: Vec::new(),
             is_judged: false,
@@ -234,11 +255,12 @@ impl Scenario {
     /// The scenario of a seed.
     pub(super) fn draw(seed: u64) -> Self {
         let mut rng = Rng::stream(seed, "scenario");
-        let calm = rng.chance(300);
+        let has_outage = seed % 10 == 9;
+        let calm = !has_outage && rng.chance(333);
         let faults: Vec<Fault> = FAULTS
             .iter()
             .copied()
-            .filter(|fault| !calm && is_on(&mut rng, *fault))
+            .filter(|fault| !calm && !has_outage && is_on(&mut rng, *fault))
             .collect();
         let edges = match rng.below(10) {
             0..=5 => rng.between(1, 4),
@@ -291,8 +313,10 @@ impl Scenario {
         };
         scenario.draw_windows();
         scenario.shares = shares::Setup::draw(seed, scenario.customers.len());
-        scenario.draw_handovers();
-        scenario.draw_revocation();
+        if !has_outage {
+            scenario.draw_handovers();
+            scenario.draw_revocation();
+        }
         if !scenario.faults.is_empty() {
             scenario.draw_pauses();
             scenario.draw_clocks();
@@ -301,6 +325,10 @@ impl Scenario {
         }
         scenario.draw_licensing();
         scenario.draw_terms();
+        if has_outage {
+            scenario.draw_outage();
+        }
+        scenario.draw_distance();
         scenario.plans = vec![0; scenario.customers.len()];
         scenario
     }
@@ -324,6 +352,34 @@ impl Scenario {
             .chance(500)
             .then(|| turns_at + rng.between(500, AFTER_TURN_MS));
         self.turn = Some(turn);
+    }
+
+    fn draw_distance(&mut self) {
+        let mut rng = Rng::stream(self.seed, "distance");
+        if !self.is_calm() && rng.chance(if self.outage.is_some() { 600 } else { 200 }) {
+            (self.distance_ms, self.profile.delay_ms) = (rng.pick(&DISTANCES_MS), DELAYS_MS[0]);
+            // Two keepalives and a proof must find room in it.
+            self.max_stale_ms = self.max_stale_ms.max(5000);
+        }
+    }
+
+    /// How much longer the messages of an edge take than those of the nodes.
+    pub(super) fn distance_ms(&self, edge: usize) -> u64 {
+        if edge % 3 == 2 { 0 } else { self.distance_ms }
+    }
+
+    /// The longest round trip between an edge and a node, if no message is lost or slow.
+    pub(super) fn round_trip_ms(&self) -> u64 {
+        2 * (self.distance_ms + self.profile.delay_ms.1)
+    }
+
+    /// The newest protocol version that an edge speaks.
+    pub(super) fn protocol(&self, edge: usize) -> u16 {
+        if edge % 2 == 1 {
+            self.older_protocol
+        } else {
+            EDGE_PROTOCOL
+        }
     }
 
     fn draw_pauses(&mut self) {
@@ -397,7 +453,7 @@ impl Scenario {
 
     /// Whether nothing goes wrong in this run.
     pub(super) fn is_calm(&self) -> bool {
-        self.faults.is_empty() && self.profile.loss == 0
+        self.faults.is_empty() && self.profile.loss == 0 && self.outage.is_none()
     }
 
     /// Whether no message is lost or late, either: each stream keeps its order, an answer is back in 160 ms.
@@ -408,7 +464,7 @@ impl Scenario {
     /// How late an edge may be when windows turn over: ledger time reaches it by two messages, and its clock may be
     /// slow since it heard of it, as long as it trusts what it knows.
     pub(super) fn late_ms(&self) -> u64 {
-        let slowest = self.profile.delay_ms.1.max(self.profile.slow_ms.1);
+        let slowest = self.profile.delay_ms.1.max(self.profile.slow_ms.1) + self.distance_ms;
         2 * slowest + self.unheard_ms() / 50
     }
 
@@ -419,7 +475,7 @@ impl Scenario {
         } else {
             self.max_stale_ms
         };
-        unheard_ms + confirm::TTL_MS
+        unheard_ms + CONFIRMATION_TTL_MS
     }
 
     /// Whether an edge keeps a journal.

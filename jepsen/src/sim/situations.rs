@@ -7,6 +7,8 @@
 use super::catalog;
 use super::world::World;
 use tollgate_core::base::ids::Slot;
+use tollgate_core::protocol::admin::Change;
+use tollgate_core::protocol::command::{Command, Entry};
 
 macro_rules! situations {
     ($($(#[$doc:meta])* $name:ident: $words:literal),* $(,)?) => {
@@ -67,6 +69,9 @@ situations! {
     SeatFreed: "a floating seat is freed",
     ShadowWouldRefuse: "a check passes a shadow limit that would have refused it",
     OverageThrottled: "a check is refused by the rate of throttled overage",
+    NodeStalled: "a leader notices that a node runs and stores nothing",
+    RaisedWithUnits: "the cluster version is raised while units are out",
+    ServedInOutage: "a customer within its plan is served while a fault lasts",
     EntriesLost: "a leader goes with entries that only some nodes have",
     AssignedToDead: "a slot is to go to a boot that is dead, and does not",
     NodeRestored: "a node restarts from a checkpoint and reads the log on",
@@ -97,9 +102,9 @@ situations! {
 
 /// The situations of one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reached(u64);
+pub struct Reached(u128);
 
-const _: () = assert!(SITUATIONS.len() <= u64::BITS as usize);
+const _: () = assert!(SITUATIONS.len() <= u128::BITS as usize);
 
 impl Reached {
     /// Whether it came about.
@@ -131,6 +136,15 @@ impl World {
             if self.has_shares(customer) {
                 self.reach(Situation::TakeoverWithShares);
             }
+        }
+    }
+
+    pub(super) fn note_raise(&mut self, entry: &Entry) {
+        let raises = |command: &Command| matches!(command, Command::Admin(it) if matches!(it.change, Change::RaiseClusterVersion { .. }));
+        if entry.commands.iter().any(raises)
+            && self.truth.naive.rows.values().any(|row| row.out > 0)
+        {
+            self.reach(Situation::RaisedWithUnits);
         }
     }
 

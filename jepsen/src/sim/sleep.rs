@@ -56,12 +56,5 @@ impl World {
         self.postpone_all(ms);
         self.postpone_end(ms);
         self.truth.slept(ms);
-        for node in &mut self.nodes {
-            // A leader's own stall is nobody's silence.
-            node.led_since = self.now;
-            if let Some(since) = &mut node.handover.leaving_since {
-                *since += ms;
-            }
-        }
     }
 }

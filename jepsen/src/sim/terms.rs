@@ -78,15 +78,25 @@ impl Path {
 
 impl Scenario {
     /// Most runs are at the newest cluster version, and half of those have further terms. Version 1 has
-    /// only one meter, so it needs customers with a single limit.
+    /// only one meter, so it needs customers with a single limit. Each release has the edge protocol with
+    /// the number of its cluster version.
     pub(super) fn draw_terms(&mut self) {
-        let mut rng = Rng::stream(self.seed, "terms of a run");
+        let mut rng = Rng::stream(self.seed, "versions of a run");
         let is_simple = !self.shares.is_on() && self.customers.iter().all(|it| it.len() == 1);
-        self.version = match rng.chance(300) && !self.licensing {
-            true if is_simple => 1,
-            true => 2,
-            false => CLUSTER_VERSION,
-        };
+        if rng.chance(500) && !self.licensing {
+            let release = rng.pick(&[if is_simple { 1 } else { 2 }, 3, 4]);
+            self.version = if rng.chance(800) {
+                release.into()
+            } else {
+                CLUSTER_VERSION
+            };
+            let is_raised = self.version < CLUSTER_VERSION && rng.chance(600);
+            self.raises_at = is_raised.then(|| rng.between(2000, self.run_ms - 2000));
+            if rng.chance(500) && (release > 1 || self.version == 1) {
+                self.older_protocol = release;
+            }
+        }
+        let mut rng = Rng::stream(self.seed, "terms of a run");
         self.terms = vec![Terms::default(); self.customers.len()];
         if self.version == 1 || rng.chance(500) {
             return;

@@ -46,15 +46,17 @@ impl Traffic {
                 (&mut self.asked, lines.sum())
             }
             Wire::ToNode(_, E::Resolve(_)) => (&mut self.asked, 1),
-            Wire::ToEdge(_, N::Lease(answer)) => {
+            Wire::ToEdge(_, _, N::Lease(answer)) => {
                 (&mut self.told, answer.slots.iter().map(answered).sum())
             }
-            Wire::ToEdge(_, N::Resolve(_) | N::ResolveWithShares(..)) => (&mut self.told, 1),
-            Wire::ToEdge(_, N::Recall(_)) | Wire::ToNode(_, E::Held(_)) => (&mut self.recalls, 1),
+            Wire::ToEdge(_, _, N::Resolve(_) | N::ResolveWithShares(..)) => (&mut self.told, 1),
+            Wire::ToEdge(_, _, N::Recall(_)) | Wire::ToNode(_, E::Held(_)) => {
+                (&mut self.recalls, 1)
+            }
             Wire::ToNode(_, E::Report(report) | E::DatedReport(report, _)) => {
                 (&mut self.reports, report.spent.len() + report.usage.len())
             }
-            Wire::ToEdge(_, N::Report(_)) => (&mut self.reports, 1),
+            Wire::ToEdge(_, _, N::Report(_)) => (&mut self.reports, 1),
             _ => return,
         };
         *messages += 1;

@@ -1,15 +1,14 @@
 //! Sets the nodes' wall clocks ([`super::clock`]) forward or back by minutes to days, as an
 //! operator or NTP might.
 //!
-//! In these runs ledger time comes from the product's [`GuardedClock`], driven as in a real node;
+//! In these runs ledger time comes from the guarded clock of the leader's coordinator;
 //! in other runs it is the leader's wall clock. Windows need a majority of correct clocks, so a run
 //! with windows sets only those of a fixed minority. A run without windows may set any clock.
 
 use super::situations::Situation;
 use super::world::{Event, World};
-use tollgate_core::base::ids::NodeId;
 use tollgate_core::base::time::LedgerTime;
-use tollgate_core::cluster::guarded_clock::{AGREE_MS, GuardedClock};
+use tollgate_core::cluster::guarded_clock::AGREE_MS;
 
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
@@ -66,39 +65,15 @@ impl World {
         }
     }
 
-    /// A node starts, and has heard of nobody's clock.
-    pub(super) fn begin_to_guard(&mut self, number: usize) {
-        let node = &mut self.nodes[number];
-        node.guard = GuardedClock::new(node.id(), LedgerTime(0), node.mono(self.now));
-        self.follow_time(number);
-    }
-
-    /// While another node leads, time is where the ledger stands; that of a new cluster begins with the run.
-    pub(super) fn follow_time(&mut self, number: usize) {
-        let begin = LedgerTime(self.scenario.clocks.begin);
-        let wall = self.wall(number);
-        let node = &mut self.nodes[number];
-        let (mono, time) = (node.mono(self.now), node.ledger.time().max(begin));
-        node.guard.follow(mono, wall, time);
-    }
-
-    /// Another node told what its wall clock shows.
-    pub(super) fn hear_wall(&mut self, number: usize, from: NodeId, theirs: LedgerTime) {
-        let node = &mut self.nodes[number];
-        let mono = node.mono(self.now);
-        node.guard.handle_wall(mono, from, theirs);
-    }
-
     /// What a node that leads says that ledger time is.
     pub(super) fn leader_time(&mut self, number: usize) -> LedgerTime {
         let wall = self.wall(number);
         if self.scenario.clocks_set.is_none() {
             return wall;
         }
-        let voters = self.nodes.iter().map(super::node::Node::id).collect();
         let node = &mut self.nodes[number];
         let mono = node.mono(self.now);
-        let reading = node.guard.read(mono, wall, &voters);
+        let reading = node.coordinator.read_clock(mono, wall);
         let is_off = node.clock_off_ms != 0;
         let right = self.scenario.clocks.range(self.now);
         let is_right = reading.time.0.abs_diff(right.least) <= 2 * AGREE_MS;

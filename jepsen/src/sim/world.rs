@@ -15,7 +15,7 @@ use super::nemesis::Undo;
 use super::network::{Actor, Network};
 use super::node::Node;
 use super::pause::Pauses;
-use super::raft::{Proposal, Raft};
+use super::raft::Raft;
 use super::rng::Rng;
 use super::scenario::Scenario;
 use super::script::Script;
@@ -23,13 +23,14 @@ use super::shares::{Clients, Usable, Watch};
 use super::situations::Reached;
 use super::story::Story;
 use super::truth::{Truth, Violation};
-use super::wire::{Envelope, Stream, Wire};
+use super::wire::{Envelope, Wire, stream_of};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use tollgate_core::base::ids::Slot;
 use tollgate_core::model::catalog::OnSwitch;
-use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
+use tollgate_core::protocol::version::CLUSTER_VERSION;
+use tollgate_node_core::output::Stream;
 
 /// Events of one run at most: beyond, something runs in circles.
 const EVENTS_MAX: u64 = 2_000_000;
@@ -46,7 +47,11 @@ pub(super) enum Event {
     StartEdge {
         edge: usize,
     },
-    NodeTick {
+    NodeWake {
+        node: usize,
+        start: u32,
+    },
+    Checkpoint {
         node: usize,
         start: u32,
     },
@@ -56,12 +61,6 @@ pub(super) enum Event {
         id: u64,
         to: Actor,
     },
-    /// A node stops waiting for the reply to what an edge has asked on a connection.
-    GiveUp {
-        node: usize,
-        id: u64,
-        number: u64,
-    },
     EdgeWake {
         edge: usize,
         start: u32,
@@ -70,17 +69,7 @@ pub(super) enum Event {
         edge: usize,
         start: u32,
     },
-    /// A report that has waited for others reaches the leader.
-    Enqueue {
-        leader: usize,
-        proposed: Box<(Proposal, Command)>,
-    },
     Flush {
-        node: usize,
-        start: u32,
-    },
-    /// A divider named this moment.
-    Divide {
         node: usize,
         start: u32,
     },
@@ -122,6 +111,12 @@ pub(super) enum Event {
     },
     /// A key is revoked.
     Revoke,
+    /// The cluster version is raised to the newest.
+    Raise,
+    /// A fault begins that lasts until the end.
+    Outage,
+    /// The customer who keeps to its plan calls.
+    Canary,
     /// Some node leaves, or gives a slot to another.
     HandOver,
     /// Some node's wall clock is set.
@@ -144,10 +139,9 @@ impl Event {
         match self {
             Self::TakeIn(envelope) => Some(envelope.to),
             Self::Flow { to, .. } => Some(*to),
-            Self::NodeTick { node, .. }
-            | Self::GiveUp { node, .. }
+            Self::NodeWake { node, .. }
+            | Self::Checkpoint { node, .. }
             | Self::Flush { node, .. }
-            | Self::Divide { node, .. }
             | Self::Commit { node, .. }
             | Self::Apply { node, .. } => Some(Actor::Node(*node)),
             Self::EdgeWake { edge, .. }
@@ -259,19 +253,20 @@ fn moves_units(event: &Event) -> bool {
     match event {
         Event::Deliver(envelope) | Event::TakeIn(envelope) => matches!(
             envelope.wire,
-            Wire::Reply { .. }
+            Wire::Replies(_)
                 | Wire::ToNode(
                     _,
                     EdgeMessage::Lease(_) | EdgeMessage::Held(_) | EdgeMessage::Resolve(_)
                 )
                 | Wire::ToEdge(
                     _,
+                    _,
                     NodeMessage::Lease(_)
                         | NodeMessage::Resolve(_)
                         | NodeMessage::ResolveWithShares(..)
                 )
         ),
-        Event::NodeTick { .. } | Event::Commit { .. } | Event::Apply { .. } => true,
+        Event::NodeWake { .. } | Event::Commit { .. } | Event::Apply { .. } => true,
         Event::RaftTick | Event::Fault | Event::HandOver => true,
         Event::Wake { .. } | Event::RequestEnds { .. } => true,
         _ => false,
@@ -307,7 +302,7 @@ impl World {
             number: 0,
             queue: BinaryHeap::new(),
             pauses: Pauses::default(),
-            network: Network::new(nodes, edges, scenario.profile),
+            network: Network::new(&scenario),
             raft: Raft::new(),
             nodes: Node::all(nodes),
             edges: (0..edges)
@@ -354,8 +349,7 @@ impl World {
         self.at(1, Event::RaftTick);
         self.at(1, Event::ConnectionsTick);
         if self.scenario.version > 1 {
-            let change = self.next_change();
-            (self.raft).ask(catalog::raise_version(change, self.scenario.version));
+            self.raise_version(self.scenario.version);
         }
         if !self.scenario.is_judged {
             return;
@@ -389,8 +383,25 @@ impl World {
         if let Some(revokes_at) = self.scenario.revokes_at {
             self.at(revokes_at, Event::Revoke);
         }
+        if let Some(raises_at) = self.scenario.raises_at {
+            self.at(raises_at, Event::Raise);
+        }
+        if let Some(outage) = self.scenario.outage {
+            self.at(outage.begins_at, Event::Outage);
+            self.at(1000, Event::Canary);
+        }
         let end = self.scenario.run_ms;
         self.at(end, Event::Finish(Finish::Heal));
+    }
+
+    fn raise_version(&mut self, to: u32) {
+        let change = self.next_change();
+        self.raft.ask(catalog::raise_version(change, to));
+    }
+
+    /// The time without the part in which everything slept, which is what timers count.
+    pub(super) fn awake(&self) -> u64 {
+        self.now - self.slept_ms
     }
 
     pub(super) fn next_change(&mut self) -> u64 {
@@ -499,16 +510,14 @@ impl World {
             Event::TakeIn(envelope) => self.take_in(envelope),
             Event::StartNode { node } => self.start_node(node),
             Event::StartEdge { edge } => self.start_edge(edge),
-            Event::NodeTick { node, start } => self.node_tick(node, start),
+            Event::NodeWake { node, start } => self.wake_node(node, start),
+            Event::Checkpoint { node, start } => self.write_checkpoint(node, start),
             Event::ConnectionsTick => self.connections_tick(),
             Event::Flow { id, to } => self.flow(id, to),
-            Event::GiveUp { id, number, .. } => self.give_up_proposal(id, number),
             Event::EdgeWake { edge, start } => self.wake_edge(edge, start),
             Event::JournalSynced { edge, start } => self.finish_write(edge, start),
-            Event::Enqueue { leader, proposed } => self.enqueue(leader, proposed.0, proposed.1),
             Event::Flush { node, start } => self.flush(node, start),
             Event::Commit { node, start } => self.commit(node, start),
-            Event::Divide { node, start } => self.divide_in_time(node, start),
             Event::RequestEnds { edge, check, used } => self.end_request(edge, check, used),
             Event::Apply { node, start, index } => self.apply(node, start, index),
             Event::RaftTick => self.raft_tick(),
@@ -520,6 +529,9 @@ impl World {
             Event::Pause => self.next_pause(),
             Event::Wake { actor, number } => self.wake(actor, number),
             Event::Revoke => self.revoke(),
+            Event::Raise => self.raise_version(CLUSTER_VERSION),
+            Event::Outage => self.begin_outage(),
+            Event::Canary => self.call_canary(),
             Event::HandOver => self.next_handover(),
             Event::SetClock => self.set_next_clock(),
             Event::Leap => self.next_leap(),
@@ -559,10 +571,15 @@ impl World {
         {
             measuring.traffic.count_message(&wire);
         }
-        let stream = match wire.stream() {
-            (Stream::Control, Some(id)) => return self.send_in_order(id, to, wire),
-            (stream, _) => stream,
+        let stream = match &wire {
+            Wire::ToNode(id, message) => Some((*id, stream_of(message))),
+            Wire::ToEdge(id, stream, _) => Some((*id, *stream)),
+            _ => None,
         };
+        if let Some((id, Stream::Control)) = stream {
+            return self.send_in_order(id, (from, to), wire);
+        }
+        let stream = stream.map_or(Stream::Control, |(_, stream)| stream);
         let [first, second] =
             (self.network).send(&mut self.random.network, self.now, (from, to), stream);
         let envelope = Envelope {
@@ -602,15 +619,19 @@ impl World {
     pub(super) fn receive(&mut self, from: Actor, to: Actor, wire: Wire) {
         let trace = !matches!(
             wire,
-            Wire::Lead { .. } | Wire::Beat { .. } | Wire::Confirmed(_)
+            Wire::Lead { .. } | Wire::Question(..) | Wire::Confirmed(..)
         );
         if trace {
             self.story.hear(self.now, (from, to), &wire);
         }
         match (from, to, wire) {
             (Actor::Node(other), Actor::Node(node), wire) => self.node_receives(node, other, wire),
-            (Actor::Node(node), Actor::Edge(edge), wire) => self.edge_receives(edge, node, wire),
-            (_, Actor::Node(node), Wire::ToNode(id, message)) => self.serve(node, id, message),
+            (Actor::Node(node), Actor::Edge(edge), Wire::ToEdge(id, _, message)) => {
+                self.edge_receives(edge, node, id, message)
+            }
+            (_, Actor::Node(node), Wire::ToNode(id, message)) => {
+                self.serve(node, id, stream_of(&message), message)
+            }
             (.., wire) => unreachable!("{from} does not send {wire:?} to {to}"),
         }
     }

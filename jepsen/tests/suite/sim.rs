@@ -12,9 +12,9 @@ fn the_same_seed_gives_the_same_trace() {
     }
 }
 
-/// Seeds that once found a fault in the real edge. What earlier models found is in the core's
+/// Seeds that once found a fault in the product. What earlier models found is in the core's
 /// `found_by_simulation`.
-const FOUND: [u64; 13] = [
+const FOUND: [u64; 17] = [
     // A check that was short of two quotas tried again without end if only the later one was refused.
     3, 8, 19, 31,
     // A check tried again past its deadline while the published status said that the edge was ready.
@@ -25,6 +25,10 @@ const FOUND: [u64; 13] = [
     1928,
     // A user whose checks were refused from memory stayed quiet, and another edge got all of its rate.
     1023, 1083,
+    // Asks that timed out at a crashed issuer stopped the recalls of the next one for a minute.
+    89, 159,
+    // A distant edge always asked at the wrong moment, and another got every unit of a slow rate.
+    627, 813,
 ];
 
 #[test]

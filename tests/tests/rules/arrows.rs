@@ -25,12 +25,14 @@ const MAY_BE_BELOW: &[(&str, &[&str])] = &[
     ("tollgate-ports", &[]),
     ("tollgate-wire", &["tollgate-core"]),
     ("tollgate-http", &["tollgate-core", "tollgate-wire"]),
+    ("tollgate-node-core", &["tollgate-core", "tollgate-wire"]),
     (
         "tollgate-node",
         &[
             "tollgate-api",
             "tollgate-core",
             "tollgate-http",
+            "tollgate-node-core",
             "tollgate-wire",
         ],
     ),
@@ -58,6 +60,7 @@ const MAY_BE_BELOW: &[(&str, &[&str])] = &[
             "tollgate-gateway",
             "tollgate-http",
             "tollgate-node",
+            "tollgate-node-core",
             "tollgate-ports",
             "tollgate-wire",
         ],
@@ -78,6 +81,7 @@ const PRODUCT: &[&str] = &[
     "tollgate-gateway",
     "tollgate-http",
     "tollgate-node",
+    "tollgate-node-core",
     "tollgate-ports",
     "tollgate-wire",
 ];
@@ -120,6 +124,7 @@ const MUST_NOT_BE_BELOW: &[(&str, &[&str])] = &[
         ],
     ),
     ("tollgate-wire", &["sled", "openraft"]),
+    ("tollgate-node-core", &["sled", "openraft", "hyper"]),
     ("tollgate-edge", &["sled", "openraft", "hyper"]),
     ("tollgate-gateway", &["sled", "openraft"]),
 ];

@@ -174,7 +174,7 @@ fn in_driver(path: &str) -> bool {
 }
 
 fn in_core(path: &str) -> bool {
-    path.starts_with("crates/core/src/")
+    path.starts_with("crates/core/src/") || path.starts_with("crates/node-core/src/")
 }
 
 /// A file's lines of product code with their numbers: comments cut off, modules of tests left out.

@@ -40,6 +40,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node-core",
+        &["raft", "view", "output", "issuing", "service", "cluster"],
+    ),
+    (
         "node",
         &[
             "base",

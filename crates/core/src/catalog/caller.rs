@@ -83,7 +83,7 @@ impl Catalog {
         license: &Name,
         time: LedgerTime,
     ) -> Result<(Principal, CallerTerms), CallerRefusal> {
-        if !self.is_version_2() {
+        if !self.has_licensing() {
             return Err(CallerRefusal::Invalid);
         }
         self.caller_until(&key_of_license(license), None, time)

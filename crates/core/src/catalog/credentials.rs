@@ -198,7 +198,10 @@ impl Catalog {
         let long = || self.credentials.long_licenses.get(id).map(Name::as_str);
         let license = id.strip_prefix(LICENSE_KEY_PREFIX).or_else(long)?;
         Some(KeyOwner {
-            license: self.licenses.get(license).filter(|_| self.is_version_2())?,
+            license: self
+                .licenses
+                .get(license)
+                .filter(|_| self.has_licensing())?,
             environment: Environment::Live,
             is_revoked: false,
         })

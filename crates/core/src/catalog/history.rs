@@ -13,7 +13,7 @@ use crate::base::time::{HOUR_MS, LedgerTime};
 use crate::model::account::Name;
 use crate::model::catalog::{Customer, Key, License, LicenseStatus, PlanRef};
 use crate::model::terms::Seats;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -182,7 +182,8 @@ impl Catalog {
     /// Keeps the state of a record that `change` is about to replace.
     pub(crate) fn remember(&mut self, record: Tracked, state: FormerState, change: AsOf) {
         let (history, key) = (&mut self.history, (record, change.revision));
-        if self.cluster_version < CLUSTER_VERSION_4 || history.records.contains(&key) {
+        if !Rule::CatalogHistory.applies_at(self.cluster_version) || history.records.contains(&key)
+        {
             return;
         }
         // A change that was due earlier cannot take effect before one that has been made since.

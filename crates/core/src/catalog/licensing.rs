@@ -19,7 +19,7 @@ use crate::model::llm::{LlmRoute, Model};
 use crate::model::routes::{PathRules, Route};
 use crate::model::terms::{KeyTerms, LicenseTerms, Meter, PlanTerms, REQUESTS, Seats};
 use crate::protocol::item::NO_PLAN_TERMS;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::hash::Hash;
@@ -277,7 +277,7 @@ impl Catalog {
             && room > 0
         {
             // The history needs a revision for each moment, even if several have passed at once.
-            let has_history = self.cluster_version >= CLUSTER_VERSION_4;
+            let has_history = Rule::CatalogHistory.applies_at(self.cluster_version);
             let until = if has_history { end } else { now };
             room = room.saturating_sub(self.pass_ends_together(until, log_index, room));
         }

@@ -69,7 +69,8 @@ use crate::model::labels::{LabelOwner, Labels};
 use crate::model::share;
 use crate::planted::planted;
 use crate::protocol::command::UsageLine;
-use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_FIRST};
+use crate::protocol::rules::Rule;
+use crate::protocol::version::CLUSTER_VERSION_FIRST;
 use changes::ChangeLog;
 use credentials::Credentials;
 use index::Index;
@@ -293,7 +294,7 @@ impl Catalog {
         let key = self
             .key_owner(line.key.as_str())
             .filter(|key| key.license.id == line.license && key.environment == line.environment);
-        let is_metered = self.is_version_2() && self.has_meter(line.meter.as_str());
+        let is_metered = self.has_licensing() && self.has_meter(line.meter.as_str());
         key.is_some_and(|key| is_metered || self.index.license_counted(key.license, &line.meter))
     }
 
@@ -546,9 +547,9 @@ impl Catalog {
         self.cluster_version = version;
     }
 
-    /// True if the rules of cluster version 2 apply.
-    pub(crate) fn is_version_2(&self) -> bool {
-        self.cluster_version >= CLUSTER_VERSION_2
+    /// True if the ledger follows [`Rule::Licensing`].
+    pub(crate) fn has_licensing(&self) -> bool {
+        Rule::Licensing.applies_at(self.cluster_version)
     }
 
     /// Customers with a license on one of these plans; stops when there are too many to name.

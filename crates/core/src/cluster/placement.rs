@@ -47,11 +47,22 @@ fn takers(ledger: &Ledger, able: &BTreeMap<NodeId, Boot>) -> BTreeSet<NodeId> {
 /// [`RELEASED_AT_ONCE`] of each. Empty while a slot has no live owner: that comes first.
 #[must_use]
 pub fn surplus(ledger: &Ledger, live: &BTreeMap<NodeId, Boot>, spread: bool) -> Released {
+    surplus_of(&Vec::from_iter(ledger.routes()), ledger, live, spread)
+}
+
+/// Works like [`surplus`], as if there were no other slots than those of `routes`.
+#[must_use]
+pub fn surplus_of(
+    routes: &[Route],
+    ledger: &Ledger,
+    live: &BTreeMap<NodeId, Boot>,
+    spread: bool,
+) -> Released {
     let live = able(ledger, live);
     let takers = takers(ledger, &live);
     let mut owned: BTreeMap<NodeId, BTreeSet<Slot>> =
         live.keys().map(|node| (*node, BTreeSet::new())).collect();
-    for route in ledger.routes() {
+    for route in routes {
         match route.owner {
             Some((node, boot)) if live.get(&node) == Some(&boot) => {
                 owned.entry(node).or_default().insert(route.slot);
@@ -59,7 +70,7 @@ pub fn surplus(ledger: &Ledger, live: &BTreeMap<NodeId, Boot>, spread: bool) -> 
             _ => return Released::new(),
         }
     }
-    let Some(part) = usize::from(SLOTS).checked_div(takers.len()) else {
+    let Some(part) = routes.len().checked_div(takers.len()) else {
         return Released::new();
     };
     let counts = owned.iter().map(|(node, slots)| (node, slots.len()));
@@ -99,6 +110,17 @@ pub fn surplus(ledger: &Ledger, live: &BTreeMap<NodeId, Boot>, spread: bool) -> 
 /// another, if there is one. A drained node gets nothing unless all that live are.
 #[must_use]
 pub fn plan(ledger: &Ledger, live: &BTreeMap<NodeId, Boot>, released: &Released) -> Vec<Assign> {
+    plan_of(&Vec::from_iter(ledger.routes()), ledger, live, released)
+}
+
+/// Works like [`plan`], as if there were no other slots than those of `routes`.
+#[must_use]
+pub fn plan_of(
+    routes: &[Route],
+    ledger: &Ledger,
+    live: &BTreeMap<NodeId, Boot>,
+    released: &Released,
+) -> Vec<Assign> {
     let live = able(ledger, live);
     let takers = takers(ledger, &live);
     let is_released = |node: &NodeId, slot: &Slot| {
@@ -107,7 +129,7 @@ pub fn plan(ledger: &Ledger, live: &BTreeMap<NodeId, Boot>, released: &Released)
     };
     let mut load: BTreeMap<NodeId, usize> = takers.iter().map(|node| (*node, 0)).collect();
     let mut orphans: Vec<(Slot, Epoch, Option<NodeId>)> = Vec::new();
-    for Route { slot, epoch, owner } in ledger.routes() {
+    for &Route { slot, epoch, owner } in routes {
         match owner {
             Some((node, boot)) if live.get(&node) == Some(&boot) && !is_released(&node, &slot) => {
                 if let Some(count) = load.get_mut(&node) {

@@ -24,6 +24,7 @@ pub mod portal;
 pub mod relay;
 pub mod report_date;
 pub mod resources;
+pub mod rules;
 pub mod seats;
 pub mod set_aside;
 pub mod traffic;

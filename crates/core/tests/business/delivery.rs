@@ -1,5 +1,6 @@
 //! The cursors of webhooks, and the events about expiry.
 
+use crate::common::{administer, commit, restored};
 use std::collections::BTreeMap;
 use tollgate_core::base::ids::Incarnation;
 use tollgate_core::base::tagged::Tagged;
@@ -11,8 +12,8 @@ use tollgate_core::ledger::tables::expiry::NOTICES_PER_TICK_MAX;
 use tollgate_core::model::account::Name;
 use tollgate_core::model::catalog::{PepperId, SecretMac};
 use tollgate_core::model::key_details::SealedSecret;
-use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change};
-use tollgate_core::protocol::command::{Command, Entry, Reply};
+use tollgate_core::protocol::admin::{AdminReply, Change};
+use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::delivery::{
     DeliveryReport, DestinationAction, DestinationChange, DestinationId, DestinationKind, Format,
     NewSecret, Rejected, Settings,
@@ -43,23 +44,11 @@ impl Book {
     }
 
     fn tell(&mut self, time: LedgerTime, command: Command) -> Reply {
-        let commands = vec![command];
-        let index = self.0.index() + 1;
-        self.0.apply(index, &Entry { time, commands }).remove(0)
+        commit(&mut self.0, time, command)
     }
 
     fn admin(&mut self, change: Change) -> AdminReply {
-        let command = AdminCommand {
-            principal: Name::new("ann").unwrap(),
-            idempotency_key: None,
-            base_revision: None,
-            reason: "a test".into(),
-            change,
-        };
-        match self.tell(day(0), Command::Admin(Box::new(command))) {
-            Reply::Admin(reply) => *reply,
-            other => panic!("{other:?}"),
-        }
+        administer(("ann", None), change, |it| self.tell(day(0), it))
     }
 
     /// Creates or changes some licenses, which expire at the start of a day.
@@ -87,9 +76,7 @@ impl Book {
 
     /// Ticks, and returns the types of the new events. A restored ledger must do the same.
     fn tick(&mut self, on: u64) -> Vec<String> {
-        let mut records = Vec::from_iter(self.0.records());
-        records.reverse();
-        let mut restored = Self(Ledger::restore(records).unwrap());
+        let mut restored = Self(restored(&self.0));
         let before = self.0.newest_event();
         self.tell(day(on), Command::Tick);
         restored.tell(day(on), Command::Tick);

@@ -8,6 +8,8 @@
 
 mod access;
 mod approval_effects;
+#[path = "../common/mod.rs"]
+mod common;
 mod dated_reports;
 mod delivery;
 mod direct_reports;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use crate::common::{administer, commit};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use tollgate_core::base::ids::{
@@ -18,9 +19,9 @@ use tollgate_core::model::catalog::{
 };
 use tollgate_core::model::terms::{LimitTerms, PlanTerms, UNCAPPED};
 use tollgate_core::model::window::Window;
-use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
+use tollgate_core::protocol::admin::{AdminReply, Change, Item};
 use tollgate_core::protocol::command::{
-    Assign, Command, Entry, OpenNode, OpenSession, Position, PositionLine, Reply, Report, SpentLine,
+    Assign, Command, OpenNode, OpenSession, Position, PositionLine, Reply, Report, SpentLine,
 };
 use tollgate_core::protocol::credit::{Expiry, NewCredit};
 use tollgate_core::protocol::item::TaggedItem;
@@ -147,11 +148,7 @@ impl Book {
     }
 
     fn tell(&mut self, command: Command) -> Reply {
-        let entry = Entry {
-            time: LedgerTime(self.now),
-            commands: vec![command],
-        };
-        self.ledger.apply(self.ledger.index() + 1, &entry).remove(0)
+        commit(&mut self.ledger, LedgerTime(self.now), command)
     }
 
     fn admin(&mut self, change: impl Into<Change>) -> AdminReply {
@@ -159,17 +156,7 @@ impl Book {
     }
 
     fn admin_with_key(&mut self, key: Option<&str>, change: Change) -> AdminReply {
-        let command = AdminCommand {
-            principal: name("ops"),
-            idempotency_key: key.map(name),
-            base_revision: None,
-            reason: "a test".into(),
-            change,
-        };
-        let Reply::Admin(reply) = self.tell(Command::Admin(Box::new(command))) else {
-            unreachable!("an admin command gets an admin reply");
-        };
-        *reply
+        administer(("ops", key), change, |it| self.tell(it))
     }
 
     fn apply(&mut self, items: Vec<Item>) {

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use crate::common::{commit, restored};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -120,12 +121,7 @@ impl Book {
     }
 
     fn tell(&mut self, command: Command) -> Reply {
-        let index = self.ledger.index() + 1;
-        let entry = Entry {
-            time: LedgerTime(self.now),
-            commands: vec![command],
-        };
-        self.ledger.apply(index, &entry).remove(0)
+        commit(&mut self.ledger, LedgerTime(self.now), command)
     }
 
     fn open(&mut self, identity: &str, nonce: u64) -> OpenSessionReply {
@@ -156,11 +152,7 @@ impl Book {
     }
 
     fn restored(&self) -> Ledger {
-        let mut records: Vec<_> = self.ledger.records().collect();
-        records.reverse();
-        let restored = Ledger::restore(records).unwrap();
-        assert_eq!(restored.digest(), self.ledger.digest());
-        restored
+        restored(&self.ledger)
     }
 }
 

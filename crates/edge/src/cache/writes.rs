@@ -11,7 +11,7 @@ use tollgate_core::base::ids::{Revision, Slot};
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::identity::CredentialKinds;
 use tollgate_core::protocol::inquiry::CallerIds;
-use tollgate_core::protocol::version::CLUSTER_VERSION_4;
+use tollgate_core::protocol::rules::Rule;
 
 impl PrincipalCache {
     pub(crate) fn hash(&self, credential: &str) -> Hash {
@@ -33,7 +33,8 @@ impl PrincipalCache {
 
     /// Records the highest cluster version that a connected node has named.
     pub(crate) fn set_cluster_version(&self, version: u32) {
-        (self.lacks_direct_reports).store(version < CLUSTER_VERSION_4, Ordering::Relaxed);
+        (self.lacks_direct_reports)
+            .store(!Rule::DirectReports.applies_at(version), Ordering::Relaxed);
     }
 
     /// True if the cluster's version is known, and is too old for direct reports.

@@ -110,8 +110,9 @@ pub(crate) struct Driver {
     busy_tick: Option<Mono>,
     /// True if an input has come since the parts were last asked for their output.
     has_input: bool,
-    /// The status that has yet to be published, and whether the last one said that the edge is ready.
-    status: (Option<Box<Status>>, bool),
+    unpublished_status: Option<Box<Status>>,
+    /// True if the last status said that the edge is ready.
+    was_ready: bool,
     /// The counts of the parts that were replaced together with the cluster.
     former_traffic: TrafficCounts,
 }
@@ -144,7 +145,8 @@ impl Driver {
             timeout: Mono(0),
             busy_tick: None,
             has_input: true,
-            status: (None, false),
+            unpublished_status: None,
+            was_ready: false,
             former_traffic: TrafficCounts::default(),
             cache,
         }
@@ -308,7 +310,7 @@ impl Driver {
             .or_else(|| self.relay.poll_output())
             .or_else(|| self.direct_reports.poll_output())
             .or_else(|| self.reports.poll_write())
-            .or_else(|| self.status.0.take().map(Output::Status))
+            .or_else(|| self.unpublished_status.take().map(Output::Status))
             .or_else(|| self.closing.as_mut()?.poll_stopped())
     }
 
@@ -629,7 +631,7 @@ impl Driver {
             self.session.fail(reason);
         }
         self.pump_closing(now);
-        if !self.status.1 && self.cache.is_ready(now) {
+        if !self.was_ready && self.cache.is_ready(now) {
             // `Edge::ready` may be waiting for this.
             self.publish(now);
         }
@@ -715,13 +717,13 @@ impl Driver {
 
     fn publish(&mut self, now: Mono) {
         let status = self.status(now);
-        if status.ready != self.status.1 {
+        if status.ready != self.was_ready {
             // One search for each outage is enough, because no caller is learned during it. Until
             // the search has run the answer is yes, so that readiness does not flap.
             (self.cache).set_admits_when_stale(status.ready || self.callers.any_fails_open());
         }
         let is_ready = status.ready;
-        self.status = (Some(Box::new(status)), is_ready);
+        (self.unpublished_status, self.was_ready) = (Some(Box::new(status)), is_ready);
     }
 
     /// A snapshot of the edge's state.

@@ -17,9 +17,8 @@ use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::command::ReportReply;
 use tollgate_core::protocol::message::{EdgeMessage, SessionAnswer};
 use tollgate_core::protocol::report_date::UsageItem;
-use tollgate_core::protocol::version::{
-    CLUSTER_VERSION_3, CLUSTER_VERSION_4, EDGE_PROTOCOL_3, EDGE_PROTOCOL_4,
-};
+use tollgate_core::protocol::rules::Rule;
+use tollgate_core::protocol::version::{EDGE_PROTOCOL_3, EDGE_PROTOCOL_4};
 use tollgate_core::quota::lessee::LesseeCell;
 use tollgate_core::quota::reporter::{JournalRecord, Reporter, ReporterEvent, ResumeError};
 
@@ -56,7 +55,8 @@ pub(super) struct Reports {
     safe_until: Option<Mono>,
     journal_late: u64,
     /// The numbers of reports that were sent and acknowledged.
-    counts: (u64, u64),
+    sent: u64,
+    settled: u64,
 }
 
 impl Reports {
@@ -73,7 +73,8 @@ impl Reports {
             writing: None,
             safe_until: None,
             journal_late: 0,
-            counts: (0, 0),
+            sent: 0,
+            settled: 0,
         }
     }
 
@@ -87,18 +88,20 @@ impl Reports {
         let Some(reporter) = &mut self.reporter else {
             return;
         };
-        if version >= CLUSTER_VERSION_4 {
+        if Rule::UsageItems.applies_at(version) {
             return reporter.add_item(now, item);
         }
         for line in &item.spent {
             reporter.add_spent(now, &line.account, line.leased, line.unleased);
         }
-        let date = (version >= CLUSTER_VERSION_3).then_some(item.admitted);
+        let date = Rule::DatedUsage
+            .applies_at(version)
+            .then_some(item.admitted);
         reporter.add_usage_at(now, &item.usage, date);
     }
 
     pub(super) fn add_counts(&self, counts: &mut TrafficCounts) {
-        (counts.reports, counts.reports_settled) = self.counts;
+        (counts.reports, counts.reports_settled) = (self.sent, self.settled);
     }
 
     /// How many checkpoints reached the disk later than `journal_interval` allows.
@@ -259,7 +262,7 @@ impl Reports {
                 }
                 None => EdgeMessage::Report(report),
             };
-            self.counts.0 += u64::from(links.send(node, message));
+            self.sent += u64::from(links.send(node, message));
         }
     }
 
@@ -299,7 +302,7 @@ impl Reports {
         if let ReportReply::Settled { last_seq } = &answer.reply
             && settled > 0
         {
-            self.counts.1 += settled as u64;
+            self.settled += settled as u64;
             self.avoid = None;
             self.append_records([JournalRecord::Acknowledged(*last_seq)]);
         }

@@ -18,6 +18,7 @@ mod inquiries;
 mod interim;
 mod llm;
 mod miss;
+mod next_step;
 mod observe;
 mod remote_grants;
 mod report;

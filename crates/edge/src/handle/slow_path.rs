@@ -3,6 +3,7 @@
 //! `on_unavailable` decides.
 
 use super::miss::{Miss, throttled};
+use super::next_step::{Lack, Step, Waited, next_step};
 use super::remote_grants::{RemoteGrant, RemoteGrants};
 use super::{Decision, Edge};
 use crate::api::{Outcome, Reason, Request};
@@ -10,6 +11,7 @@ use crate::cache::{Acquired, Attempt, Operation};
 use crate::cells::share::ShareCell;
 use crate::driver::DriverReply;
 use crate::principal::LimitMask;
+use crate::principal::subject::Visitor;
 use crate::shell::time::{self, Instant};
 use futures_channel::oneshot;
 use std::sync::atomic::Ordering;
@@ -27,6 +29,29 @@ const SHADOW_WAIT: Duration = Duration::from_millis(100);
 
 /// How often a request that has waited for [`Edge::full_wait`] looks whether the permits are all in use.
 const FULL_POLL: Duration = Duration::from_millis(25);
+
+/// What a request keeps from one round of waiting to the next.
+struct Wait {
+    attempt: Attempt<'static>,
+    deadline: Instant,
+    /// When the waits for shadow limits and for a permit end, once they have begun.
+    shadow_deadline: Option<Instant>,
+    full_deadline: Option<Instant>,
+    /// The rates that have units for this request as far as the edge knows, but no answering issuer.
+    unanswered: LimitMask,
+    /// The principal of a quiet user or address, which is in no table.
+    visitor: Option<Visitor>,
+}
+
+impl Wait {
+    /// Lets the request continue without these shadow limits.
+    fn waive(&mut self, shadow: LimitMask, would_refuse: bool) {
+        let limit = shadow.indexes().next().filter(|_| would_refuse);
+        self.attempt.shadowed =
+            (self.attempt.shadowed).or(limit.and_then(|at| u8::try_from(at).ok()));
+        self.attempt.waived = self.attempt.waived.union(shadow);
+    }
+}
 
 impl Edge {
     /// Decides a request, and waits for the driver if something is missing.
@@ -72,152 +97,64 @@ impl Edge {
         mut miss: Miss,
         grants: &mut RemoteGrants<'_>,
     ) -> (Decision, Acquired) {
-        let (mut attempt, offline) = (Attempt::first(operation), Reason::Emergency);
+        let (first, offline) = (Attempt::first(operation), Reason::Emergency);
         if (matches!(miss, Miss::NotReady) || self.issuer_unreachable(request, &decision.outcome))
-            && let Some(decision) = self
-                .load_and_decide_offline(request, attempt, offline)
-                .await
+            && let Some(decision) = self.load_and_decide_offline(request, first, offline).await
         {
             return (decision, Acquired::Nothing);
         }
-        let deadline = time::now() + self.cold_deadline;
-        let mut visitor = None;
-        let (mut shadow_deadline, mut full_deadline) = (None, None);
-        // The rates that have units for this request as far as the edge knows, but no answering issuer.
-        let mut unanswered = LimitMask::NONE;
+        let mut wait = Wait {
+            attempt: first,
+            deadline: time::now() + self.cold_deadline,
+            shadow_deadline: None,
+            full_deadline: None,
+            unanswered: LimitMask::NONE,
+            visitor: None,
+        };
         loop {
-            // The rate whose issuer refused this request, and the ms after which it may retry.
-            let mut too_fast = None;
-            let may_continue = if matches!(miss, Miss::NotReady) {
-                // Pause first, because the published status may be older than the attempt.
-                let left = || deadline - time::now();
-                time::sleep(left().min(RETRY_PAUSE)).await;
-                self.ready(left()).await && !left().is_zero()
-            } else {
-                let share = miss.share();
-                if let Some((limit, _)) = share {
-                    attempt.demanded.add(limit);
-                }
-                let shadow = miss.shadow();
-                let until = match shadow.is_empty() {
-                    true => deadline,
-                    false => *shadow_deadline.get_or_insert_with(|| time::now() + SHADOW_WAIT),
-                };
-                let lacking = match &miss {
-                    Miss::Share { cell, cost, .. } => Some((cell.clone(), *cost)),
-                    _ => None,
-                };
-                let permits = share
-                    .as_ref()
-                    .and_then(|(at, _)| permits_of(&decision, *at));
-                let is_of_permits = permits.is_some();
-                let slot = miss.visitor_slot();
-                let (outcome, asked_at, woken) = self
-                    .ask_together(request, (operation, &decision), miss, grants)
-                    .await;
-                let mut reply = match (&lacking, permits) {
-                    (Some((cell, _)), Some(permits)) if shadow.is_empty() => {
-                        let full =
-                            *full_deadline.get_or_insert_with(|| time::now() + self.full_wait());
-                        self.wait_for_permit(woken, (cell, permits), (full, until))
-                            .await
-                    }
-                    _ => {
-                        let reply = time::timeout_at(until, woken).await;
-                        reply.and_then(Result::ok)
-                    }
-                };
-                visitor = slot.and_then(|it| it.get().cloned()).or(visitor);
-                let has_news = matches!(reply, Some(DriverReply::Granted(_)))
-                    || (reply == Some(DriverReply::LookAgain) && time::now() < until);
-                if !shadow.is_empty() && !has_news {
-                    // The request continues without these shadow limits.
-                    let would_refuse = is_of_permits
-                        || outcome.refused_by.is_some()
-                        || matches!(reply, Some(DriverReply::TooFast(_)));
-                    let limit = shadow.indexes().next().filter(|_| would_refuse);
-                    attempt.shadowed = attempt
-                        .shadowed
-                        .or(limit.and_then(|at| u8::try_from(at).ok()));
-                    attempt.waived = attempt.waived.union(shadow);
-                    reply = Some(DriverReply::LookAgain);
-                }
-                if let (None | Some(DriverReply::Unanswered), Some((limit, _)), Some((cell, cost))) =
-                    (reply, &share, &lacking)
-                    && outcome.reason == Reason::RateLimited
-                    && !unanswered.has(*limit)
-                    && cell.claim_rest(*cost)
-                {
-                    unanswered.add(*limit);
-                }
-                let is_within_rate = share
-                    .as_ref()
-                    .is_some_and(|(limit, _)| unanswered.has(*limit));
-                match (reply, share.zip(lacking)) {
-                    (Some(DriverReply::Busy), lacking) => {
-                        if lacking.is_some() && !is_of_permits {
-                            decision.outcome = self.outcome(Reason::Unavailable);
-                        }
-                        self.cache.count(decision.reason());
-                        return (decision, Acquired::Nothing);
-                    }
-                    (Some(DriverReply::Throttled(retry_ms)), _) => {
-                        decision.outcome = throttled(outcome, retry_ms);
-                        break;
-                    }
-                    (None, None) if outcome.reason != Reason::Unavailable => {
-                        decision.outcome = outcome;
-                        break;
-                    }
-                    (Some(DriverReply::Granted(ask)), Some(((limit, account), (cell, cost)))) => {
-                        grants.add(RemoteGrant {
-                            limit,
-                            account,
-                            cell,
-                            cost,
-                            ask,
-                            asked_at,
-                        });
-                    }
-                    (Some(DriverReply::TooFast(retry_ms)), Some(((limit, _), _))) => {
-                        too_fast = Some((limit, retry_ms));
-                    }
-                    _ => {}
-                }
-                match reply {
-                    // The refusal by the local share stands, unless the rest of the rate has units.
-                    Some(DriverReply::Unanswered) => {
-                        is_within_rate || outcome.reason == Reason::Unavailable
-                    }
-                    reply => reply.is_some(),
+            let limit = miss.share().map(|(limit, _)| limit);
+            let (step, outcome) = match miss {
+                Miss::NotReady => (self.wait_until_ready(wait.deadline).await, decision.outcome),
+                miss => {
+                    self.wait_for_driver(request, &decision, miss, &mut wait, grants)
+                        .await
                 }
             };
-            if may_continue && too_fast.is_none() {
-                grants.collect_early(deadline).await;
+            match step {
+                Step::Retry | Step::RetryWith(_) => grants.collect_early(wait.deadline).await,
+                Step::TryLast | Step::TryLastOrTooFast(_) => {}
+                Step::Answer => break decision.outcome = outcome,
+                Step::Throttle(retry_ms) => break decision.outcome = throttled(outcome, retry_ms),
+                Step::Shed { as_unavailable } => {
+                    if as_unavailable {
+                        decision.outcome = self.outcome(Reason::Unavailable);
+                    }
+                    self.cache.count(decision.reason());
+                    return (decision, Acquired::Nothing);
+                }
             }
-            if operation == Operation::Peek && may_continue {
-                self.refresh_estimates(request, visitor.as_ref()).await;
+            if operation == Operation::Peek && step != Step::TryLast {
+                self.refresh_estimates(request, wait.visitor.as_ref()).await;
             }
-            // Try again even without a reply, because the units may have arrived anyway.
             let ttl_ms = patience_ms(ASK_TTL_MS, self.round_trip_ms());
-            attempt.granted_within_ms = u16::try_from(ttl_ms).unwrap_or(u16::MAX);
-            attempt.granted = grants.valid(self.clock.now(), attempt.granted_within_ms);
-            let attempt = attempt.by(visitor.as_ref());
+            wait.attempt.granted_within_ms = u16::try_from(ttl_ms).unwrap_or(u16::MAX);
+            wait.attempt.granted = grants.valid(self.clock.now(), wait.attempt.granted_within_ms);
+            let attempt = wait.attempt.by(wait.visitor.as_ref());
             (decision, miss) = match self.attempt(request, attempt) {
                 (decision, None, acquired) => return (decision, acquired),
                 (decision, Some(miss), _) => (decision, miss),
             };
-            if let Some((limit, retry_ms)) = too_fast {
-                decision.outcome.refuse_as_too_fast(limit, retry_ms);
-                break;
+            if let (Step::TryLastOrTooFast(retry_ms), Some(limit)) = (step, limit) {
+                break decision.outcome.refuse_as_too_fast(limit, retry_ms);
             }
-            if matches!(miss, Miss::Share { limit, .. } if unanswered.has(limit)) {
+            if matches!(miss, Miss::Share { limit, .. } if wait.unanswered.has(limit)) {
                 decision.outcome = self.outcome(Reason::Unavailable);
             }
-            if !may_continue {
-                let waited = self.cold_deadline.saturating_sub(deadline - time::now());
-                tracing::debug!(?waited, lacking = %miss, "a check was not served in time");
-                break;
+            if step == Step::TryLast {
+                let waited = self
+                    .cold_deadline
+                    .saturating_sub(wait.deadline - time::now());
+                break tracing::debug!(?waited, lacking = %miss, "a check was not served in time");
             }
             if self.issuer_unreachable(request, &decision.outcome)
                 && let Some(decision) = self.decide_offline(request, attempt, offline)
@@ -225,7 +162,7 @@ impl Edge {
                 return (decision, Acquired::Nothing);
             }
         }
-        let attempt = attempt.by(visitor.as_ref());
+        let attempt = wait.attempt.by(wait.visitor.as_ref());
         if decision.reason() == Reason::Unavailable
             && let Some(decision) = self
                 .load_and_decide_offline(request, attempt, offline)
@@ -235,6 +172,107 @@ impl Edge {
         }
         self.cache.count(decision.reason());
         (decision, Acquired::Nothing)
+    }
+
+    async fn wait_until_ready(&self, deadline: Instant) -> Step {
+        // Pause first, because the published status may be older than the attempt.
+        let left = || deadline - time::now();
+        time::sleep(left().min(RETRY_PAUSE)).await;
+        match self.ready(left()).await && !left().is_zero() {
+            true => Step::Retry,
+            false => Step::TryLast,
+        }
+    }
+
+    /// Asks the driver for what is missing, and waits for its reply. Returns the next step, and the
+    /// answer that the edge would give by itself.
+    async fn wait_for_driver(
+        &self,
+        request: &Request<'_>,
+        decision: &Decision,
+        miss: Miss,
+        wait: &mut Wait,
+        grants: &mut RemoteGrants<'_>,
+    ) -> (Step, Outcome) {
+        let (shadow, slot) = (miss.shadow(), miss.visitor_slot());
+        let share = match &miss {
+            Miss::Share {
+                limit,
+                account,
+                cell,
+                cost,
+                ..
+            } => Some((*limit, account.clone(), cell.clone(), *cost)),
+            _ => None,
+        };
+        let permits = share
+            .as_ref()
+            .and_then(|(limit, ..)| permits_of(decision, *limit));
+        share
+            .iter()
+            .for_each(|(limit, ..)| wait.attempt.demanded.add(*limit));
+        let until = match shadow.is_empty() {
+            true => wait.deadline,
+            false => *wait
+                .shadow_deadline
+                .get_or_insert_with(|| time::now() + SHADOW_WAIT),
+        };
+        let (outcome, asked_at, woken) =
+            (self.ask_together(request, (wait.attempt.operation, decision), miss, grants)).await;
+        let mut reply = match (&share, permits) {
+            (Some((_, _, cell, _)), Some(permits)) if shadow.is_empty() => {
+                let full = *wait
+                    .full_deadline
+                    .get_or_insert_with(|| time::now() + self.full_wait());
+                self.wait_for_permit(woken, (cell, permits), (full, until))
+                    .await
+            }
+            _ => time::timeout_at(until, woken).await.and_then(Result::ok),
+        };
+        wait.visitor = slot
+            .and_then(|it| it.get().cloned())
+            .or(wait.visitor.take());
+        let has_news = matches!(reply, Some(DriverReply::Granted(_)))
+            || (reply == Some(DriverReply::LookAgain) && time::now() < until);
+        if !shadow.is_empty() && !has_news {
+            let is_too_fast = matches!(reply, Some(DriverReply::TooFast(_)));
+            wait.waive(
+                shadow,
+                permits.is_some() || outcome.refused_by.is_some() || is_too_fast,
+            );
+            reply = Some(DriverReply::LookAgain);
+        }
+        let mut waited = Waited {
+            lack: Lack::Other,
+            reply,
+            reason: outcome.reason,
+            is_within_rate: false,
+        };
+        let Some((limit, account, cell, cost)) = share else {
+            return (next_step(waited), outcome);
+        };
+        let is_unanswered = matches!(reply, None | Some(DriverReply::Unanswered));
+        if is_unanswered
+            && outcome.reason == Reason::RateLimited
+            && !wait.unanswered.has(limit)
+            && cell.claim_rest(cost)
+        {
+            wait.unanswered.add(limit);
+        }
+        waited.lack = permits.map_or(Lack::Rate, |_| Lack::Permit);
+        waited.is_within_rate = wait.unanswered.has(limit);
+        let step = next_step(waited);
+        if let Step::RetryWith(ask) = step {
+            grants.add(RemoteGrant {
+                limit,
+                account,
+                cell,
+                cost,
+                ask,
+                asked_at,
+            });
+        }
+        (step, outcome)
     }
 
     fn round_trip_ms(&self) -> u64 {

@@ -3,8 +3,6 @@
 use crate::world::{World, hourly, limit, name, until};
 use std::time::Duration;
 use tollgate_core::base::ids::NodeId;
-use tollgate_core::base::tagged::Tagged;
-use tollgate_core::catalog::Catalog;
 use tollgate_core::model::account::Per;
 use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable, Overage, Pace, Quota};
 use tollgate_core::model::routes::{ChargeOn, Measure, Route};
@@ -12,21 +10,7 @@ use tollgate_core::model::tariff::Denied;
 use tollgate_core::model::terms::{Feature, LimitTerms, Meter, PlanTerms};
 use tollgate_core::protocol::admin::{AdminReply, Change, Item};
 use tollgate_core::protocol::item::TaggedItem;
-use tollgate_core::protocol::message::{ApiRoutes, NodeMessage};
 use tollgate_edge::{Decision, Edge, Reason, Request, ReservationError, ReserveOptions};
-
-/// The message that carries all routes.
-pub(crate) fn api_routes(catalog: &Catalog) -> NodeMessage {
-    NodeMessage::ApiRoutes(Tagged(ApiRoutes {
-        llm: [].into(),
-        models: Vec::new(),
-        revision: catalog.routes_revision(),
-        is_first: true,
-        is_last: true,
-        paths: catalog.path_rules(),
-        routes: catalog.routes().map(|route| (**route).clone()).collect(),
-    }))
-}
 
 fn route(id: &str, pattern: &str, change: impl FnOnce(&mut Route)) -> Item {
     let mut route = Route::new(name(id), pattern.parse().unwrap());

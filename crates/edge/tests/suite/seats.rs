@@ -1,28 +1,14 @@
 //! Tests of seats at connected edges.
 
-use crate::world::{DEADLINE, State, World, limit, name, until};
+use crate::world::{DEADLINE, World, limit, name, until};
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::model::account::{Environment, Per};
 use tollgate_core::model::catalog::{Limit, OnUnavailable};
 use tollgate_core::model::terms::{PlanTerms, Seats};
 use tollgate_core::protocol::admin::{AdminReply, Change};
-use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_core::protocol::item::TaggedItem;
-use tollgate_core::protocol::message::NodeMessage;
-use tollgate_core::protocol::seats::{SeatAsks, SeatId};
+use tollgate_core::protocol::seats::SeatId;
 use tollgate_edge::{Decision, Edge, Reason, Request};
-
-/// Answers questions about seats as a node does.
-pub(crate) fn answer(state: &mut State, asks: SeatAsks) -> NodeMessage {
-    let (mut found, asks) = state.ledger.look_up_seats(asks.asks, state.time());
-    if !asks.is_empty()
-        && let Reply::Seats(written) = state.apply(Command::Seats(Tagged(SeatAsks { asks })))
-    {
-        found.index = written.index;
-        found.answers.extend(&written.answers);
-    }
-    NodeMessage::Seats(Tagged(found))
-}
 
 fn set_seats(world: &World, per: Per, count: u32) {
     let calls = Limit {

@@ -28,7 +28,7 @@ use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item, ite
 use tollgate_core::protocol::audit::AuditEntry;
 use tollgate_core::protocol::item::ItemView;
 use tollgate_core::protocol::resources::FileGuard;
-use tollgate_core::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_4};
+use tollgate_core::protocol::rules::Rule;
 
 /// Records looked up for a dry run while the replica's lock is held.
 const COPIED_AT_ONCE: usize = 256;
@@ -147,7 +147,7 @@ async fn checked_guard(
     let Some(text) = text else {
         return Ok(None);
     };
-    let is_allowed = || state.ledger.read().cluster_version() >= CLUSTER_VERSION_4;
+    let is_allowed = || state.ledger.read().follows(Rule::FileGuards);
     if !is_allowed() {
         catch_up(&*state.consensus).await?;
     }
@@ -190,7 +190,7 @@ async fn choose_zone_rules(state: &AdminState, items: &mut [Item]) -> Result<(),
         return Ok(());
     }
     // The version never falls, and from version 2 on the stored rules play no part.
-    if state.ledger.read().cluster_version() < CLUSTER_VERSION_2 {
+    if !state.ledger.read().follows(Rule::ZoneHistory) {
         catch_up(&*state.consensus).await?;
     }
     for items in items.chunks_mut(COPIED_AT_ONCE) {

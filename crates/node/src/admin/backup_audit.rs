@@ -14,7 +14,7 @@ use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::AccessChange;
 use tollgate_core::protocol::admin::AdminCommand;
 use tollgate_core::protocol::command::Command;
-use tollgate_core::protocol::version::CLUSTER_VERSION_4;
+use tollgate_core::protocol::rules::Rule;
 
 /// The pause between two attempts to make an entry.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ pub(super) fn entry(state: &AdminState, caller: &Caller, id: Name) -> Command {
 /// Commits the entry, or goes on trying in the background. Below cluster version 4 it does nothing,
 /// because older nodes could not decode the command.
 pub(super) async fn record(state: Arc<AdminState>, entry: Command, has_majority: bool) {
-    if state.ledger.read().cluster_version() < CLUSTER_VERSION_4 {
+    if !state.ledger.read().follows(Rule::BackupAudit) {
         return;
     }
     if has_majority && state.proposer.propose(&entry).await.is_ok() {

@@ -2,6 +2,7 @@
 
 use super::{AdminState, status};
 use crate::base::clock;
+use crate::issuer::IssuerMetrics;
 use crate::issuer::subject_memory::BudgetMetrics;
 use crate::service::Service;
 use axum::extract::State;
@@ -35,7 +36,7 @@ pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> MetricsPage
         serving.is_some(),
     );
     if let Some(serving) = serving {
-        service(&mut page, &serving);
+        service(&mut page, &serving, &state.issuer_counts);
     }
     page.certificate_expiry(state.tls.expires());
     page.certificate_reload(state.tls.reload_failed());
@@ -341,8 +342,7 @@ fn subjects(page: &mut MetricsPage, state: &AdminState) {
     );
 }
 
-fn service(page: &mut MetricsPage, service: &Service) {
-    let counts = &service.counts;
+fn service(page: &mut MetricsPage, service: &Service, counts: &IssuerMetrics) {
     page.gauge(
         "tollgate_edges_waiting",
         "Edges of a former cluster that refuse to follow this one, counted by name.",
@@ -351,12 +351,12 @@ fn service(page: &mut MetricsPage, service: &Service) {
     page.counter(
         "tollgate_edge_contacts_total",
         "Connections accepted from edges.",
-        load(&counts.contacts),
+        load(&service.contacts),
     );
     page.counter(
         "tollgate_edge_violations_total",
         "Connections closed because the edge violated the protocol.",
-        load(&counts.violations),
+        load(&service.directory.violations),
     );
     page.counter(
         "tollgate_reports_settled_total",

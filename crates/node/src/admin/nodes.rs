@@ -11,7 +11,6 @@ use super::changes::{About, catch_up, judged, read, submit};
 use super::problem::{self, Problem};
 use super::roles::Caller;
 use super::version;
-use crate::cluster::coordinator;
 use crate::issuer::confirmation::find;
 use crate::raft::ChangeError;
 use crate::raft::members::{MemberRefusal, Members};
@@ -25,6 +24,7 @@ use tollgate_api::cluster::{AddNode, NodeAdded, NodeDrained, NodeRemoved};
 use tollgate_api::common::ReasonOnly;
 use tollgate_core::base::ids::{NodeId, Slot};
 use tollgate_core::protocol::admin::{AdminCommand, Change};
+use tollgate_node_core::cluster::coordinator;
 use tollgate_wire::address::{ADDRESS, is_address};
 
 /// How long the response waits for the new node to become a voter. With a large state, that may
@@ -206,7 +206,10 @@ async fn set_drained(
 
 /// Waits until other nodes have taken over this node's slots, whether it is alive or not.
 async fn hand_over(state: &AdminState, node: NodeId) {
-    state.coordinator.retire(node);
+    state
+        .coordinator
+        .machine()
+        .retire(crate::base::clock::mono(), node);
     if slots_left(state, node, HANDOVER_DEADLINE).await > 0 {
         tracing::warn!(
             %node,

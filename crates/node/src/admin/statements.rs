@@ -24,7 +24,7 @@ use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::billing::periods::{BillingPeriod, earliest_start};
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::billing::{BillingChange, Part};
-use tollgate_core::protocol::version::CLUSTER_VERSION_4;
+use tollgate_core::protocol::rules::Rule;
 use utoipa::IntoParams;
 use utoipa_axum::routes;
 
@@ -246,7 +246,7 @@ fn cursor(text: &str) -> Result<(Name, u64), Problem> {
 /// Fails unless the ledger knows which licenses were in use in a period.
 fn require_history(ledger: &Ledger, period: Option<&Name>) -> Result<(), Problem> {
     let known_from = ledger.empty_periods_known_from();
-    let needed = if ledger.cluster_version() < CLUSTER_VERSION_4 {
+    let needed = if !ledger.follows(Rule::CatalogHistory) {
         "cluster version 4: upgrade every node, then run `tollgate cluster upgrade`".to_owned()
     } else if period.is_none_or(|it| earliest_start(it.as_str()) < known_from) {
         format!("a `period` in a month that begins after {known_from}")

@@ -30,10 +30,13 @@ pub(super) async fn status(State(state): State<Arc<AdminState>>) -> Json<NodeSta
     let waiting_edges = service.iter().flat_map(|it| it.waiting_edges()).collect();
     let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let issuer = &state.issuer_counts;
-    let (stalled, ledger_ahead_ms) = (
-        state.coordinator.stalled(),
-        state.coordinator.ledger_ahead_ms(),
-    );
+    let (stalled, ledger_ahead_ms) = {
+        let coordinator = state.coordinator.machine();
+        (
+            coordinator.stalled().to_vec(),
+            coordinator.ledger_ahead_ms(),
+        )
+    };
     let ledger = state.ledger.read();
     let routes: Vec<Route> = Slot::all().map(|slot| ledger.route(slot)).collect();
     let sizes = ledger.sizes();
@@ -57,7 +60,7 @@ pub(super) async fn status(State(state): State<Arc<AdminState>>) -> Json<NodeSta
         cluster_version: ledger.cluster_version(),
         supported_cluster_version: ledger.supported_version(),
         node: state.node.0,
-        boot: service.as_ref().map(|service| service.node.1.0),
+        boot: service.as_ref().map(|service| service.boot.0),
         role: role(&standing, state.node).to_owned(),
         term: standing.term,
         leader: standing.leader.map(|leader| leader.0),

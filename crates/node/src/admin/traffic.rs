@@ -5,7 +5,7 @@ use super::listings::{SLICE_ROWS, page, page_limit, rows_and_cursor};
 use super::problem::{self, Problem};
 use super::routes::Routes;
 use crate::base::clock;
-use crate::service::traffic::TrafficHistory;
+use crate::issuer::traffic::TrafficHistory;
 use axum::Json;
 use axum::extract::{Query, State};
 use serde::Deserialize;
@@ -35,7 +35,7 @@ pub(super) fn routes() -> Routes {
 async fn traffic(State(state): State<Arc<AdminState>>) -> Json<Traffic> {
     let (service, now) = (state.serving.borrow().clone(), clock::wall());
     Json(match service {
-        Some(service) => service.traffic().last_hour(now),
+        Some(service) => service.directory.traffic().last_hour(now),
         None => TrafficHistory::new(now).last_hour(now),
     })
 }
@@ -73,7 +73,9 @@ async fn edges(
     let after: Option<u64> = query.after.as_deref().map(cursor).transpose()?;
     let service = state.serving.borrow().clone();
     let row = |id: SessionId, session: &Session| {
-        let protocol = service.as_ref().and_then(|service| service.protocol_of(id));
+        let protocol = service
+            .as_ref()
+            .and_then(|service| service.directory.protocol_of(id));
         EdgeSession {
             name: session.identity.to_string(),
             session: id.0,

@@ -3,7 +3,7 @@
 //! Units leased by a crashed edge or issuer stay outstanding permanently, because the cluster
 //! cannot tell how many of them were spent. An operator decides to write them off. The request must
 //! go to the account's issuer, which first counts the units that it and every connected edge hold
-//! ([`crate::issuer::census`]). Those are never freed. The issuer cannot count edges that are
+//! in a census. Those are never freed. The issuer cannot count edges that are
 //! connected only to other nodes, so the response and the audit entry state an upper bound for what
 //! they hold. The ledger frees only what the count still allows when the command is applied, even
 //! if another write-off happens in between ([`Census`]).
@@ -115,7 +115,7 @@ async fn take_census(
 
 /// The account's row, and the epoch under which this node is its issuer.
 fn standing(state: &AdminState, account: &AccountId) -> Result<(Epoch, Row), Problem> {
-    let own = state.serving.borrow().as_ref().map(|service| service.node);
+    let own = state.serving.borrow().as_ref().map(|it| (it.node, it.boot));
     let ledger = state.ledger.read();
     let row = ledger.account(account).copied();
     let row = row.ok_or_else(|| problem::not_found(format!("account {account}")))?;
@@ -139,7 +139,7 @@ async fn count(state: &AdminState, account: &AccountId) -> Result<Holdings, Prob
     let (tell, told) = oneshot::channel();
     let counted = async {
         let count = Input::Count(account.clone(), tell);
-        service.issuer.send(count).await.ok()?;
+        service.inputs.leases.send(count).await.ok()?;
         told.await.ok()
     };
     let counted = tokio::time::timeout(CENSUS_DEADLINE, counted).await;

@@ -6,7 +6,7 @@
 
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tollgate_core::base::time::{LedgerTime, Mono};
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -23,6 +23,11 @@ pub fn mono() -> Mono {
     let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
     let millis = u64::try_from(now.tv_nsec / 1_000_000).unwrap_or(0);
     Mono(seconds.saturating_mul(1000).saturating_add(millis))
+}
+
+/// Waits until [`mono`] shows `due`. After a suspend, that may end late.
+pub(crate) async fn sleep_until(due: Mono) {
+    tokio::time::sleep(Duration::from_millis(due.since_ms(mono()))).await;
 }
 
 /// How far [`wall`] is ahead of the system's clock, in ms.

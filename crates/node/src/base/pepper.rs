@@ -12,7 +12,10 @@ use std::fmt;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use tollgate_core::model::account::Name;
 use tollgate_core::model::catalog::{PepperId, SecretMac};
+use tollgate_core::model::key_details::SealedSecret;
+use tollgate_node_core::view::Secrets;
 
 /// Fewest bytes of a pepper file.
 pub const PEPPER_BYTES_MIN: usize = 32;
@@ -181,6 +184,16 @@ impl Pepper {
             .unwrap_or_else(|error| unreachable!("HMAC takes keys of any length: {error}"));
         mac.update(message);
         mac.finalize().into_bytes().into()
+    }
+}
+
+impl Secrets for Pepper {
+    fn mac(&self, secret_sha256: &[u8; 32]) -> SecretMac {
+        self.mac(secret_sha256)
+    }
+
+    fn open(&self, key: &Name, sealed: &SealedSecret) -> Option<Vec<u8>> {
+        self.sealing_key().open(key, sealed)
     }
 }
 

@@ -6,14 +6,14 @@
 //! is no such voter, the node keeps leading.
 
 use crate::base::fatal::Fatal;
-use crate::cluster::coordinator;
-use crate::cluster::failure_detector::SILENCE_MS;
 use crate::machine::SharedLedger;
 use crate::raft::RaftNode;
 use crate::raft::consensus::Consensus;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tollgate_core::base::ids::{NodeId, Slot};
+use tollgate_node_core::cluster::coordinator;
+use tollgate_node_core::cluster::failure_detector::SILENCE_MS;
 
 /// The time between checks, of which two in a row must find this node leading. It is longer than
 /// the timeout after which a failed node's slots move.

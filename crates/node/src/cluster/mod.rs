@@ -5,12 +5,9 @@
 //! the replicas' digests. [`joining`] decides whether a starting node may take part in Raft.
 
 pub mod backups;
-pub(crate) mod cluster_id;
 pub mod confirm;
 pub mod coordinator;
-pub mod digest_check;
 pub(crate) mod drained;
-pub mod failure_detector;
 pub mod joining;
 pub(crate) mod lineage;
 pub(crate) mod versions;

@@ -12,7 +12,7 @@ use tollgate_core::ledger::billing::periods::BillingPeriod;
 use tollgate_core::model::account::Name;
 use tollgate_core::model::catalog::LicenseStatus;
 use tollgate_core::protocol::delivery::SentUnits;
-use tollgate_core::protocol::version::CLUSTER_VERSION_4;
+use tollgate_core::protocol::rules::Rule;
 
 const DAY_MS: u64 = 24 * HOUR_MS;
 /// Stripe accepts no timestamp that is older than this.
@@ -67,7 +67,7 @@ fn deadline(
     grace_ms: u64,
 ) -> LedgerTime {
     // Until version 4 a sink cannot be told Stripe's grace period, so its records keep their dates.
-    if version < CLUSTER_VERSION_4 {
+    if !Rule::InvoiceDeadlines.applies_at(version) {
         return renewal.plus_ms(AGE_MAX_MS - MARGIN_MS);
     }
     // The subscription may end with its license, once the hour of the last usage has been sealed.

@@ -15,7 +15,7 @@ use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::delivery::{
     DeliveryReport, DestinationId, DestinationKind, Format, Rejected,
 };
-use tollgate_core::protocol::version::CLUSTER_VERSION_4;
+use tollgate_core::protocol::rules::Rule;
 
 /// The most items of a round for a destination that takes them one by one.
 const SINGLE_ITEMS_MAX: usize = 50;
@@ -138,7 +138,7 @@ pub(super) async fn run(
     for what in &report.late {
         tracing::warn!(destination = %id, what, "a record missed its invoice");
     }
-    if state.ledger.read().cluster_version() < CLUSTER_VERSION_4 {
+    if !state.ledger.read().follows(Rule::InvoiceDeadlines) {
         (report.late, report.gone) = (Vec::new(), None);
     }
     round.commit(report).await?;

@@ -1,89 +1,39 @@
-//! Tracks how recently the leader confirmed that this node's replica is current.
+//! Shares the proofs that this node's replica is current.
 //!
-//! [`crate::cluster::confirm`] obtains the proofs. The issuer and the edge service read them here.
+//! [`crate::cluster::confirm`] obtains them. The issuer's task and the admin API read them here.
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
-use tollgate_core::base::time::{LedgerClock, LedgerTime, Mono, Received, Sent};
-use tollgate_core::model::share::CONFIRMATION_TTL_MS;
+use tollgate_core::base::time::Mono;
+use tollgate_node_core::view::{Confirmed, Proofs};
 
-/// The most proofs that are kept. The replica may not have applied their read indexes yet.
-const PROOFS_MAX: usize = 16;
-
-/// This node's proof that its replica is current. Clones share the same state.
-#[derive(Clone)]
-pub struct Confirmation {
-    /// For each proof, when it was requested and its read index. The newest is last.
-    proofs: Arc<Mutex<VecDeque<(Sent, u64)>>>,
-    /// Ledger time, as the leader last reported it.
-    time: Arc<Mutex<LedgerClock>>,
+/// This node's proofs, and the progress of its replica.
+pub(crate) struct Confirmation {
+    proofs: Mutex<Proofs>,
     applied: watch::Receiver<Option<u64>>,
 }
 
 impl Confirmation {
-    /// Creates a state without any proof.
-    #[must_use]
-    pub fn new(applied: watch::Receiver<Option<u64>>) -> Self {
+    pub(crate) fn new(applied: watch::Receiver<Option<u64>>) -> Self {
         Self {
-            proofs: Arc::default(),
-            time: Arc::default(),
+            proofs: Mutex::default(),
             applied,
         }
     }
 
-    /// The age of the newest proof, or `None` if there is none or it is older than
-    /// [`CONFIRMATION_TTL_MS`].
-    #[must_use]
-    pub fn age_ms(&self, now: Mono) -> Option<u64> {
-        let Sent(sent) = self.newest()?;
-        let age = now.since_ms(sent);
-        (age <= CONFIRMATION_TTL_MS).then_some(age)
+    pub(crate) fn proofs(&self) -> MutexGuard<'_, Proofs> {
+        self.proofs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A lower bound for ledger time. The replica's own time stands still while nothing is written.
-    #[must_use]
-    pub fn ledger_time(&self, now: Mono) -> LedgerTime {
-        let time = self.time.lock().unwrap_or_else(PoisonError::into_inner);
-        time.read(now)
-    }
-
-    /// Like [`Self::ledger_time`], but returns `None` unless the replica is confirmed.
-    #[must_use]
-    pub fn confirmed_time(&self, now: Mono) -> Option<LedgerTime> {
-        self.age_ms(now).map(|_| self.ledger_time(now))
-    }
-
-    pub(crate) fn hear_time(&self, at: Received, told: LedgerTime) {
-        let mut time = self.time.lock().unwrap_or_else(PoisonError::into_inner);
-        time.hear(at, told);
-    }
-
-    /// When the request was sent for the newest proof whose read index the replica has applied.
-    #[must_use]
-    pub fn newest(&self) -> Option<Sent> {
+    /// What is proved of the replica as it is now.
+    pub(crate) fn newest(&self) -> Confirmed {
         let applied = *self.applied.borrow();
-        let proofs = self.proofs.lock().unwrap_or_else(PoisonError::into_inner);
-        let holds = |(_, read_index): &&(Sent, u64)| applied >= Some(*read_index);
-        proofs.iter().rev().find(holds).map(|(sent, _)| *sent)
+        self.proofs().of_replica(applied)
     }
 
-    /// Calls [`find`] with this node's replica.
-    pub async fn find<T>(&self, look: impl FnMut() -> Option<T>) -> T {
-        find(self.applied.clone(), look).await
-    }
-
-    pub(crate) fn note(&self, sent: Sent, read_index: u64) {
-        let mut proofs = self.proofs.lock().unwrap_or_else(PoisonError::into_inner);
-        if proofs.len() == PROOFS_MAX {
-            proofs.pop_front();
-        }
-        proofs.push_back((sent, read_index));
-    }
-
-    pub(crate) fn void(&self) {
-        let mut proofs = self.proofs.lock().unwrap_or_else(PoisonError::into_inner);
-        proofs.clear();
+    /// See [`Confirmed::age_ms`].
+    pub(crate) fn age_ms(&self, now: Mono) -> Option<u64> {
+        self.newest().age_ms(now)
     }
 }
 
@@ -91,7 +41,7 @@ impl Confirmation {
 /// `applied` advances.
 ///
 /// `applied.wait_for` cannot be used, because it holds the channel's lock while `look` locks the
-/// replica. Other tasks take the two locks in the opposite order ([`Confirmation::newest`]), which
+/// replica. Other tasks take the two locks in the opposite order (`Confirmation::newest`), which
 /// deadlocks once a writer waits for each.
 pub async fn find<T>(
     mut applied: watch::Receiver<Option<u64>>,

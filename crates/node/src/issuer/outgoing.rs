@@ -2,7 +2,8 @@
 //!
 //! The queue limits both messages and their lines, because a response about a thousand accounts
 //! takes a thousand times the memory of a recall. This bounds the memory that a slow reader can tie
-//! up. A message that does not fit may be dropped, and the edge asks again.
+//! up. An answer that does not fit is dropped, and the edge asks again. News, which nothing repeats, has
+//! room of its own.
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -28,8 +29,9 @@ const LINE_BYTES: usize = 200;
 /// The sending end of one stream's queue.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    queue: mpsc::Sender<QueuedMessage>,
+    queue: mpsc::UnboundedSender<QueuedMessage>,
     room: Arc<Semaphore>,
+    room_for_news: Arc<Semaphore>,
 }
 
 /// A queued message. Its lines count against the queue's limit until it is dropped.
@@ -42,44 +44,49 @@ pub struct QueuedMessage {
 
 /// The queue of one stream.
 #[must_use]
-pub fn queue() -> (Outgoing, mpsc::Receiver<QueuedMessage>) {
-    let (queue, waiting) = mpsc::channel(OUTGOING_MAX);
-    let room = Arc::new(Semaphore::new(OUTGOING_LINES_MAX));
-    (Outgoing { queue, room }, waiting)
+pub fn queue() -> (Outgoing, mpsc::UnboundedReceiver<QueuedMessage>) {
+    let (queue, waiting) = mpsc::unbounded_channel();
+    let [room, room_for_news] = [(); 2].map(|()| Arc::new(Semaphore::new(OUTGOING_LINES_MAX)));
+    (
+        Outgoing {
+            queue,
+            room,
+            room_for_news,
+        },
+        waiting,
+    )
 }
 
 impl Outgoing {
-    /// Queues a message if there is room. Returns false if it was dropped.
+    /// Queues an answer if there is room. Returns false if it was dropped.
     #[must_use]
     pub fn try_send(&self, message: NodeMessage) -> bool {
-        let room = self.room.clone().try_acquire_many_owned(lines(&message));
+        let lines = lines(&message).max(OUTGOING_LINES_MAX / OUTGOING_MAX);
+        self.send(&self.room, lines, message)
+    }
+
+    /// Does the same for news.
+    #[must_use]
+    pub fn announce(&self, message: NodeMessage) -> bool {
+        self.queue.is_closed() || self.send(&self.room_for_news, lines(&message), message)
+    }
+
+    fn send(&self, room: &Arc<Semaphore>, lines: usize, message: NodeMessage) -> bool {
+        let lines = u32::try_from(lines.min(OUTGOING_LINES_MAX)).unwrap_or(u32::MAX);
+        let room = room.clone().try_acquire_many_owned(lines);
         room.is_ok_and(|room| {
             self.queue
-                .try_send(QueuedMessage::new(message, room))
+                .send(QueuedMessage {
+                    message,
+                    _room: room,
+                })
                 .is_ok()
         })
-    }
-
-    /// Waits for room and queues the message. A message to a closed stream is dropped.
-    pub async fn send(&self, message: NodeMessage) {
-        let room = self.room.clone().acquire_many_owned(lines(&message));
-        if let Ok(room) = room.await {
-            drop(self.queue.send(QueuedMessage::new(message, room)).await);
-        }
-    }
-}
-
-impl QueuedMessage {
-    fn new(message: NodeMessage, room: OwnedSemaphorePermit) -> Self {
-        Self {
-            message,
-            _room: room,
-        }
     }
 }
 
 /// The size of a message in the queue, which is its number of lines plus one.
-fn lines(message: &NodeMessage) -> u32 {
+fn lines(message: &NodeMessage) -> usize {
     let leased = |part: &SlotAnswer| match &part.outcome {
         SlotOutcome::Lines { lines, .. } => 1 + lines.len(),
         _ => 1,
@@ -105,6 +112,7 @@ fn lines(message: &NodeMessage) -> u32 {
             limits + answer.lease.as_ref().map_or(0, leased)
         }
         NodeMessage::ApiRoutes(part) => part.routes.len(),
+        NodeMessage::Credentials(kinds) => kinds.size_bytes() / LINE_BYTES,
         NodeMessage::Estimates(answer) => answer.estimates.len(),
         NodeMessage::NoRoom(no_room) => no_room.accounts.len(),
         NodeMessage::Seats(seats) => seats.answers.len(),
@@ -113,8 +121,7 @@ fn lines(message: &NodeMessage) -> u32 {
         NodeMessage::Changes { customers, .. } => customers.as_ref().map_or(0, Vec::len),
         _ => 0,
     };
-    // The size is capped, because a message larger than the whole queue would wait for ever.
-    u32::try_from((1 + lines).min(OUTGOING_LINES_MAX)).unwrap_or(u32::MAX)
+    1 + lines
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 
 use crate::raft_types::batch::COMMAND_BYTES_MAX;
 use futures::future::BoxFuture;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -14,29 +13,10 @@ use tollgate_core::base::ids::NodeId;
 use tollgate_core::protocol::command::{Command, Reply};
 use tollgate_wire::codec;
 
+pub use tollgate_node_core::raft::{ProposeError, RaftStatus};
+
 /// How long a proposal is waited for before its outcome counts as unknown.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(3);
-
-/// Where Raft stands, as this node knows it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RaftStatus {
-    /// Raft's term.
-    pub term: u64,
-    /// The leader of this term, once known.
-    pub leader: Option<NodeId>,
-    /// Whether this node is it.
-    pub is_leader: bool,
-    /// The voters of the newest membership known.
-    pub voters: BTreeSet<NodeId>,
-    /// Index of the last entry in the log.
-    pub last_index: u64,
-    /// Index of the first one: those before it are in a snapshot only.
-    pub first_index: u64,
-    /// Index of the last entry known to be agreed on.
-    pub committed_index: u64,
-    /// On the leader, the index of the last entry that each node has stored.
-    pub stored: BTreeMap<NodeId, u64>,
-}
 
 /// The progress of the latest snapshot that a leader sent to this process. All fields are 0 before
 /// the first.
@@ -57,29 +37,6 @@ pub struct Confirmed {
     pub read_index: u64,
     /// What [`OnConfirm`] said at the leader.
     pub answer: Vec<u8>,
-}
-
-/// Why a command has no answer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// The command was certainly not accepted, because no leader is known or reachable. It is safe
-    /// to repeat.
-    #[error("the command was not accepted: {0}; send it again")]
-    NotTaken(String),
-    /// The command may have been applied or may still be. Repeat it only if it is idempotent.
-    #[error("the outcome of the command is unknown: {0}; it is safe to send it again")]
-    UnknownFate(String),
-    /// It is too large for a log entry.
-    #[error("the command has {found} bytes, expected at most {limit}: split it")]
-    TooLarge {
-        /// Bytes of the command.
-        found: usize,
-        /// The bound.
-        limit: usize,
-    },
-    /// The node stops.
-    #[error("the node is shutting down: use another node")]
-    Stopped,
 }
 
 /// Why a view could not be confirmed.

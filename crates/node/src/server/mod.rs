@@ -11,6 +11,7 @@
 
 pub mod backup;
 mod founding;
+mod parts;
 mod refounded;
 mod removal;
 mod restart;
@@ -23,18 +24,16 @@ use crate::base::fatal::{EXIT_REMOVED, Fatal, StopReason};
 use crate::base::pepper::{Pepper, PepperError};
 use crate::cluster::backups::BackupSchedule;
 use crate::cluster::coordinator::Coordinator;
-use crate::cluster::drained;
 use crate::config::{NodeConfigError, ServerConfig};
-use crate::delivery::{self, DeliveryContext};
-use crate::issuer::handover::Handover;
 use crate::machine::SharedLedger;
 use crate::raft::consensus::{Consensus, Proposer};
 use crate::raft::quic::Peers;
-use crate::raft::{RaftHooks, RaftNode, StartError, give_votes};
+use crate::raft::{RaftHooks, RaftNode, StartError};
 use crate::service::Serving;
 use crate::storage::{EXIT_STORAGE, Store, StoreError};
 use futures::future::BoxFuture;
-use startup::{Acceptor, Starting};
+use parts::Parts;
+use startup::Starting;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -185,7 +184,6 @@ pub struct Server {
     ledger: SharedLedger,
     endpoint: Endpoint,
     serving: Serving,
-    handover: Handover,
     issuer_task: JoinHandle<()>,
     parts: JoinSet<()>,
 }
@@ -224,156 +222,41 @@ impl Server {
     ) -> BoxFuture<'static, Result<Self, ServerError>> {
         Box::pin(async move {
             config.validate()?;
-            let cluster = Name::new(&config.cluster)?;
-            let node = config.node_id();
             let pepper = Pepper::load(&config.pepper.file)?;
             let tls = Tls::load(config.tls_files(), Role::Node)?;
             check_identity(&config, &tls)?;
             let listeners = Listeners::open(&config, &tls).await?;
-            let portal = Portal::new(
-                &config.portal,
-                listeners.portal.as_ref().map(|it| it.address),
-            )?;
-            let ledger = SharedLedger::up_to_version(FIRST_INCARNATION, version);
-            let store = open_store(&config, &ledger).await?;
-            let lineage = crate::storage::lineage::read(&config.data_dir)?;
-            listeners.endpoint.set_lineage(lineage);
-            let fatal = Fatal::default();
-            let coordinator = Arc::new(Coordinator::new(node, ledger.clone(), fatal.clone()));
-            // Raft replays the committed entries as it starts, so it may stop at one here.
-            let raft = start_raft(&config, store.clone(), &listeners.endpoint, &coordinator)
-                .await
-                .map_err(|error| store.too_old().map_or(error.into(), ServerError::Unfit))?;
-            let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
-            let (serve, serving) = watch::channel(None);
-            let state = Arc::new(admin::AdminState {
-                cluster,
-                plain_http_on_loopback: config.admin.plain_http_on_loopback,
-                recording: Arc::default(),
-                latency: admin::Latency::default(),
-                backups: Arc::default(),
-                portal,
-                scanning: tokio::sync::Mutex::default(),
-                backup_schedule: (config.backup.clone())
-                    .map(|section| BackupSchedule::new(section, &config.cluster, &store)),
-                node,
-                ledger,
-                proposer: Proposer::new(consensus.clone()),
-                consensus,
-                pepper,
-                serving: serving.clone(),
-                issuer_counts: Arc::default(),
-                store: store.clone(),
-                data_dir: config.data_dir.clone(),
-                configured: config.configured_addresses(),
-                raft: raft.clone(),
-                coordinator: coordinator.clone(),
-                tls: tls.clone(),
-                endpoint: listeners.endpoint.clone(),
-                changing_members: tokio::sync::Mutex::default(),
-            });
-            let Listeners {
-                endpoint,
-                quic,
-                admin,
-                metrics,
-                portal,
-            } = listeners;
-            let (admin_address, metrics_address) = (
-                admin.address,
-                metrics.as_ref().map(|metrics| metrics.address),
-            );
+            let (fatal, (serve, serving)) = (Fatal::default(), watch::channel(None));
+            let state =
+                open_state(&config, version, (pepper, tls), &listeners, serving, &fatal).await?;
+            let (node, quic, admin) = (state.node, listeners.quic, listeners.admin.address);
+            let metrics = listeners.metrics.as_ref().map(|it| it.address);
             let (admit, admitted) = watch::channel(false);
-            let acceptor = Acceptor::new(&state, admitted);
-            let mut parts = JoinSet::new();
-            parts.spawn(report_fatal(raft.clone(), store.clone(), fatal.clone()));
-            let mut spawn = |what, part: BoxFuture<'static, ()>| {
-                parts.spawn(fatal.clone().guard(what, part));
-            };
-            let revoking = revocations::follow(state.clone(), fatal.clone());
-            spawn("the task that follows revocations", Box::pin(revoking));
-            let accepting = acceptor.accept(endpoint.clone(), fatal.clone());
-            spawn("the connection acceptor", Box::pin(accepting));
-            let coordinating = coordinator.run(state.consensus.clone(), state.proposer.clone());
-            spawn("the coordinator", Box::pin(coordinating));
-            let voting = give_votes(raft.clone(), state.ledger.clone(), fatal.clone());
-            spawn(
-                "the task that promotes new nodes to voters",
-                Box::pin(voting),
-            );
-            let relieving = drained::run(raft.clone(), node, state.ledger.clone(), fatal.clone());
-            spawn(
-                "the task that transfers a drained node's leadership",
-                Box::pin(relieving),
-            );
-            let removal = removal::watch(state.clone(), endpoint.clone(), fatal.clone());
-            spawn(
-                "the task that detects this node's removal",
-                Box::pin(removal),
-            );
-            let mut spawn = |what, part: BoxFuture<'static, ()>| {
-                parts.spawn_on(fatal.clone().guard(what, part), &other);
-            };
-            if let Some(schedule) = state.backup_schedule.clone() {
-                let taking =
-                    schedule.run(state.consensus.clone(), state.ledger.clone(), fatal.clone());
-                spawn("the task that takes backups", Box::pin(taking));
-            }
-            let senders = Arc::new(DeliveryContext {
-                ledger: state.ledger.clone(),
-                store: state.store.clone(),
-                consensus: state.consensus.clone(),
-                proposer: state.proposer.clone(),
-                pepper: state.pepper.clone(),
-            });
-            let delivering = delivery::run(senders, config.delivery.clone(), fatal.clone());
-            spawn(
-                "the task that sends to sinks and webhooks",
-                Box::pin(delivering),
-            );
-            let (renewals, stops) = (tls.keep_renewed(), fatal.clone());
-            let renewing = async move {
-                tokio::select! {
-                    () = stops.stopping() => {}
-                    () = renewals => {}
-                }
-            };
-            spawn("the certificate reloader", Box::pin(renewing));
-            let administration = admin::serve(admin, tls, state.clone(), fatal.clone());
-            spawn("the admin listener", Box::pin(administration));
-            if let Some(metrics) = metrics {
-                let metrics = admin::serve_metrics(metrics, state.clone(), fatal.clone());
-                spawn("the metrics listener", Box::pin(metrics));
-            }
-            if let Some(portal) = portal {
-                let portal = admin::portal::serve(portal, state.clone(), fatal.clone());
-                spawn("the portal's listener", Box::pin(portal));
-            }
-            let (handover, ledger) = (Handover::default(), state.ledger.clone());
+            let mut parts = Parts::new(&state, &fatal);
+            parts.spawn_cluster_tasks(admitted);
+            parts.spawn_other_tasks(&config, listeners, &other);
             let starting = Starting {
-                state,
-                endpoint: endpoint.clone(),
+                state: state.clone(),
+                endpoint: state.endpoint.clone(),
                 admit,
-                handover: handover.clone(),
                 budgets: config.subjects.budgets(),
                 fatal: fatal.clone(),
             };
             let issuer_task = tokio::spawn(fatal.clone().guard("the issuer", starting.run(serve)));
-            tracing::info!(%node, %quic, admin = %admin_address, "the node is listening");
+            tracing::info!(%node, %quic, %admin, "the node is listening");
             Ok(Self {
                 quic,
-                admin: admin_address,
-                metrics: metrics_address,
+                admin,
+                metrics,
                 node,
                 fatal,
-                raft,
-                store,
-                ledger,
-                endpoint,
-                serving,
-                handover,
+                raft: state.raft.clone(),
+                store: state.store.clone(),
+                ledger: state.ledger.clone(),
+                endpoint: state.endpoint.clone(),
+                serving: state.serving.clone(),
                 issuer_task,
-                parts,
+                parts: parts.tasks,
             })
         })
     }
@@ -400,7 +283,7 @@ impl Server {
     pub async fn serves(&self) -> Boot {
         let mut serving = self.serving.clone();
         match serving.wait_for(Option::is_some).await {
-            Ok(service) => service.as_ref().map_or(Boot(0), |service| service.node.1),
+            Ok(service) => service.as_ref().map_or(Boot(0), |service| service.boot),
             // It ended before it had one.
             Err(_) => Boot(0),
         }
@@ -414,7 +297,6 @@ impl Server {
             raft: self.raft.clone(),
             ledger: self.ledger.clone(),
             serving: self.serving.clone(),
-            handover: self.handover.clone(),
         }
     }
 
@@ -500,7 +382,6 @@ pub struct Leaving {
     raft: RaftNode,
     ledger: SharedLedger,
     serving: Serving,
-    handover: Handover,
 }
 
 impl Leaving {
@@ -511,7 +392,10 @@ impl Leaving {
                 return;
             }
             self.hand_over_leadership().await;
-            if self.serving.borrow().is_some() && !self.handover.leave().await {
+            let service = self.serving.borrow().clone();
+            if let Some(service) = service
+                && !service.leave().await
+            {
                 tracing::warn!(
                     node = %self.node,
                     "not all slots were taken over; the rest will be reassigned after this node \
@@ -623,20 +507,54 @@ async fn start_raft(
     RaftNode::start(&config.cluster, config.node, store, peers, &settings, hooks).await
 }
 
-async fn report_fatal(raft: RaftNode, store: Arc<Store>, fatal: Fatal) {
-    let mut reason = raft.fatal();
-    tokio::select! {
-        found = reason.wait_for(Option::is_some) => {
-            let Ok(words) = found else { return };
-            let words = words.clone().unwrap_or_default();
-            if let Some(words) = store.too_old() {
-                fatal.report_unfit(words);
-            } else if store.failure().borrow().is_some() || raft.stopped_by_storage() {
-                fatal.report_storage(words);
-            } else {
-                fatal.report(words);
-            }
-        }
-        () = fatal.stopping() => {}
-    }
+/// Opens the data directory, starts Raft, and returns what the node's tasks share.
+async fn open_state(
+    config: &ServerConfig,
+    version: u32,
+    (pepper, tls): (Pepper, Tls),
+    listeners: &Listeners,
+    serving: Serving,
+    fatal: &Fatal,
+) -> Result<Arc<admin::AdminState>, ServerError> {
+    let (cluster, node) = (Name::new(&config.cluster)?, config.node_id());
+    let portal = Portal::new(
+        &config.portal,
+        listeners.portal.as_ref().map(|it| it.address),
+    )?;
+    let ledger = SharedLedger::up_to_version(FIRST_INCARNATION, version);
+    let store = open_store(config, &ledger).await?;
+    let lineage = crate::storage::lineage::read(&config.data_dir)?;
+    listeners.endpoint.set_lineage(lineage);
+    let coordinator = Arc::new(Coordinator::new(node, ledger.clone(), fatal.clone()));
+    // Raft replays the committed entries as it starts, so it may stop at one here.
+    let raft = start_raft(config, store.clone(), &listeners.endpoint, &coordinator)
+        .await
+        .map_err(|error| store.too_old().map_or(error.into(), ServerError::Unfit))?;
+    let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
+    Ok(Arc::new(admin::AdminState {
+        cluster,
+        plain_http_on_loopback: config.admin.plain_http_on_loopback,
+        recording: Arc::default(),
+        latency: admin::Latency::default(),
+        backups: Arc::default(),
+        portal,
+        scanning: tokio::sync::Mutex::default(),
+        backup_schedule: (config.backup.clone())
+            .map(|section| BackupSchedule::new(section, &config.cluster, &store)),
+        node,
+        ledger,
+        proposer: Proposer::new(consensus.clone()),
+        consensus,
+        pepper,
+        serving,
+        issuer_counts: Arc::default(),
+        store,
+        data_dir: config.data_dir.clone(),
+        configured: config.configured_addresses(),
+        raft,
+        coordinator,
+        tls,
+        endpoint: listeners.endpoint.clone(),
+        changing_members: tokio::sync::Mutex::default(),
+    }))
 }

@@ -7,20 +7,18 @@
 
 use super::{founding, refounded, restart};
 use crate::admin::AdminState;
+use crate::base::clock;
 use crate::base::fatal::{Fatal, StopReason};
+use crate::cluster::confirm;
 use crate::cluster::joining::{self, Joining};
 use crate::cluster::lineage::ConfiguredMembers;
 use crate::cluster::versions::Survey;
-use crate::cluster::{cluster_id, confirm};
 use crate::issuer::confirmation::Confirmation;
-use crate::issuer::handover::Handover;
-use crate::issuer::{self, IssuerTask};
+use crate::issuer::{self, Directory, Environment, IssuerTask};
 use crate::raft::consensus::OnConfirm;
 use crate::raft::old_release;
 use crate::service::limiter::ConnectionLimiter;
-use crate::service::notices::{self, Notice};
-use crate::service::traffic::TrafficHistory;
-use crate::service::{EDGES_MAX, Service, ServiceCounts, cluster_info, connection};
+use crate::service::{EDGES_MAX, Service, connection};
 use crate::storage::REBUILD;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -29,8 +27,9 @@ use tokio::task::JoinSet;
 use tollgate_core::base::ids::{Boot, Nonce};
 use tollgate_core::model::subject_memory::SubjectBudgets;
 use tollgate_core::protocol::admin::AdminReply;
-use tollgate_core::protocol::cluster_info::ClusterInfo;
+use tollgate_core::protocol::cluster_info::ClusterId;
 use tollgate_core::protocol::command::{Command, NamePepperReply, OpenNode, OpenNodeReply, Reply};
+use tollgate_node_core::service::Settings;
 use tollgate_wire::quic::{CloseCode, Connection, Endpoint, Lineage, Protocol};
 use tollgate_wire::tls::{LOOK_EVERY, Tls};
 
@@ -149,48 +148,11 @@ async fn while_believed(
     serving.await;
 }
 
-/// Starts the tasks that give the cluster an id and describe it to edges.
-fn describe_cluster(
-    parts: &mut JoinSet<()>,
-    state: &AdminState,
-    boot: Boot,
-    confirmation: &Confirmation,
-    fatal: &Fatal,
-) -> watch::Receiver<Option<ClusterInfo>> {
-    let setting = cluster_id::run(
-        state.ledger.clone(),
-        confirmation.clone(),
-        state.proposer.clone(),
-        fatal.clone(),
-    );
-    parts.spawn(
-        fatal
-            .clone()
-            .guard("the task that sets the cluster's id", setting),
-    );
-    let (sender, info) = watch::channel(None);
-    let describing = cluster_info::run(
-        sender,
-        (state.node, boot),
-        state.ledger.clone(),
-        (state.store.clone(), state.configured.clone()),
-        state.consensus.applied(),
-        fatal.clone(),
-    );
-    parts.spawn(
-        fatal
-            .clone()
-            .guard("the task that follows the members", describing),
-    );
-    info
-}
-
 /// A start that has no boot yet.
 pub(crate) struct Starting {
     pub(crate) state: Arc<AdminState>,
     pub(crate) endpoint: Endpoint,
     pub(crate) admit: watch::Sender<bool>,
-    pub(crate) handover: Handover,
     pub(crate) budgets: SubjectBudgets,
     pub(crate) fatal: Fatal,
 }
@@ -214,70 +176,63 @@ impl Starting {
         };
         let Self {
             state,
-            handover,
             budgets,
             fatal,
             ..
         } = self;
         tracing::info!(node = %state.node, %boot, "the node has its boot number");
-        let (ledger, consensus) = (&state.ledger, &state.consensus);
-        let confirmation = Confirmation::new(consensus.applied());
-        let (notice_sender, notices) = watch::channel(Notice::of(ledger));
-        let mut parts = JoinSet::new();
-        let telling = notices::run(
-            notice_sender,
-            ledger.clone(),
-            consensus.clone(),
-            fatal.clone(),
-        );
-        parts.spawn(fatal.clone().guard("the task that notifies edges", telling));
-        let cluster_info = describe_cluster(&mut parts, &state, boot, &confirmation, &fatal);
-        let (issuer, inputs) = issuer::queue();
-        let confirming = confirm::run(
-            confirmation.clone(),
-            consensus.clone(),
-            ledger.clone(),
+        let proposed_id = match getrandom::u64() {
+            Ok(random) => ClusterId(random),
+            Err(error) => {
+                return fatal.report(format!(
+                    "the system's random number generator failed: {error}"
+                ));
+            }
+        };
+        let settings = Settings {
+            cluster: state.cluster.clone(),
+            node: state.node,
             boot,
-            (handover.clone(), issuer.clone()),
-            fatal.clone(),
-        );
+            proposed_id,
+            secrets: Box::new(state.pepper.clone()),
+        };
+        let mut machine = tollgate_node_core::service::Service::new(clock::mono(), settings);
+        machine.hand_over(saved);
+        let (senders, inputs) = issuer::queues();
+        let service = Arc::new(Service {
+            node: state.node,
+            boot,
+            ledger: state.ledger.clone(),
+            inputs: senders,
+            confirmation: Arc::new(Confirmation::new(state.consensus.applied())),
+            handover: watch::Sender::default(),
+            directory: Arc::new(Directory::new(boot)),
+            fatal: fatal.clone(),
+            contacts: 0.into(),
+            limiter: Mutex::new(ConnectionLimiter::new(EDGES_MAX)),
+            waiting: Mutex::default(),
+        });
+        let environment = Environment {
+            ledger: state.ledger.clone(),
+            consensus: state.consensus.clone(),
+            confirmation: service.confirmation.clone(),
+            store: state.store.clone(),
+            configured: state.configured.clone(),
+            directory: service.directory.clone(),
+            handover: service.handover.clone(),
+            metrics: state.issuer_counts.clone(),
+            budgets,
+            fatal: fatal.clone(),
+        };
+        let mut parts = JoinSet::new();
+        let confirming = confirm::run(service.clone(), state.consensus.clone());
         parts.spawn(
             fatal
                 .clone()
                 .guard("the task that confirms the replica", confirming),
         );
-        let task = IssuerTask::new(
-            (state.node, boot),
-            ledger.clone(),
-            confirmation.clone(),
-            state.proposer.clone(),
-            issuer.clone(),
-            handover,
-            state.issuer_counts.clone(),
-        )
-        .with_budgets(budgets);
-        serve.send_replace(Some(Arc::new(Service {
-            cluster: state.cluster.clone(),
-            node: (state.node, boot),
-            ledger: ledger.clone(),
-            proposer: state.proposer.clone(),
-            issuer,
-            confirmation,
-            pepper: state.pepper.clone(),
-            notices,
-            cluster_info,
-            fatal: fatal.clone(),
-            counts: ServiceCounts::default(),
-            limiter: Mutex::new(ConnectionLimiter::new(EDGES_MAX)),
-            sessions: Mutex::default(),
-            waiting: Mutex::default(),
-            inquiries: Default::default(),
-            traffic: Mutex::new(TrafficHistory::new(crate::base::clock::wall())),
-        })));
-        let proposer = state.proposer.clone();
-        parts.spawn(async move { issuer::buckets::hand_over(&proposer, saved).await });
-        let buckets = task.run_and_hand_over(consensus.clone(), inputs, fatal.clone());
-        let buckets = buckets.await;
+        serve.send_replace(Some(service));
+        let buckets = IssuerTask::new(machine, environment).run(inputs).await;
         serve.send_replace(None);
         if fatal.reason().await == StopReason::Asked {
             restart::save_buckets(&state, buckets).await;

@@ -10,12 +10,14 @@ use tollgate_core::base::ids::Slot;
 use tollgate_core::protocol::command::{Assign, Command};
 use tollgate_core::protocol::message::{EdgeMessage, NodeMessage};
 use tollgate_core::protocol::relay::RelayBody;
-use tollgate_core::shares::divider::Divider;
+use tollgate_node_core::cluster::confirmer::Confirmer;
+use tollgate_node_core::service::Service;
 
 impl Cluster {
     /// Loses the acknowledgements of all reports, until [`Cluster::heal`].
     pub fn lose_report_answers(&mut self) {
-        self.world.network.loses = Some(|it| matches!(it, Wire::ToEdge(_, NodeMessage::Report(_))));
+        self.world.network.loses =
+            Some(|it| matches!(it, Wire::ToEdge(_, _, NodeMessage::Report(_))));
     }
 
     /// Loses all requests for units that are not part of a lookup, until [`Cluster::heal`].
@@ -26,7 +28,7 @@ impl Cluster {
     /// Loses the answers to lookups that bring shares, until [`Cluster::heal`].
     pub fn lose_first_shares(&mut self) {
         self.world.network.loses =
-            Some(|it| matches!(it, Wire::ToEdge(_, NodeMessage::ResolveWithShares(..))));
+            Some(|it| matches!(it, Wire::ToEdge(_, _, NodeMessage::ResolveWithShares(..))));
     }
 
     /// Loses what edges say about rates, until [`Cluster::heal`].
@@ -37,14 +39,14 @@ impl Cluster {
     /// Loses the answers to the calls between edges, until [`Cluster::heal`].
     pub fn lose_relayed_answers(&mut self) {
         self.world.network.loses = Some(
-            |it| matches!(it, Wire::ToEdge(_, NodeMessage::Relay(it)) if matches!(it.body, RelayBody::Answer(_))),
+            |it| matches!(it, Wire::ToEdge(_, _, NodeMessage::Relay(it)) if matches!(it.body, RelayBody::Answer(_))),
         );
     }
 
     /// Loses the answers to direct reports, until [`Cluster::heal`].
     pub fn lose_direct_answers(&mut self) {
         self.world.network.loses =
-            Some(|it| matches!(it, Wire::ToEdge(_, NodeMessage::DirectReport(_))));
+            Some(|it| matches!(it, Wire::ToEdge(_, _, NodeMessage::DirectReport(_))));
     }
 
     /// Cuts an edge off from the node that issues for a customer, until [`Cluster::heal`].
@@ -66,7 +68,7 @@ impl Cluster {
     /// Gives a customer's slot to the next node, and runs until that is committed.
     pub fn move_slot(&mut self, customer: &str) {
         let (slot, from) = (Slot::of(customer), self.issuer_of(customer));
-        self.assign(slot, (from + 1) % self.world.nodes.len());
+        self.assign(vec![slot], (from + 1) % self.world.nodes.len());
         self.run_until(|world| {
             (world.nodes.iter()).any(|it| it.ledger.index() == world.raft.index())
         });
@@ -87,19 +89,23 @@ impl Cluster {
     /// Gives the slot of the customer of [`Cluster::for_shares`] to a node at once.
     pub fn move_slot_to(&mut self, node: usize) {
         self.note_takeover();
-        self.assign(Slot::of(&catalog::customer(0)), node);
+        self.assign(vec![Slot::of(&catalog::customer(0))], node);
     }
 
     /// Makes a node the issuer of a slot that nobody uses.
     pub fn give_idle_slot(&mut self, node: usize) {
-        self.assign(Slot::of("nobody"), node);
+        self.assign(vec![Slot::of("nobody")], node);
     }
 
-    fn assign(&mut self, slot: Slot, node: usize) {
+    pub(in crate::sim) fn assign(&mut self, slots: Vec<Slot>, node: usize) {
         let leader = self.world.raft.leader.unwrap_or(node);
         self.run_until(|world| world.nodes[leader].ledger.index() == world.raft.index());
-        let slots = vec![(slot, self.world.nodes[leader].ledger.route(slot).epoch)];
-        self.world.slots.insert(slot);
+        self.world.slots.extend(&slots);
+        let ledger = &self.world.nodes[leader].ledger;
+        let slots = slots
+            .into_iter()
+            .map(|slot| (slot, ledger.route(slot).epoch))
+            .collect();
         let to = &self.world.nodes[node];
         let (node, boot) = (to.id(), to.boot.unwrap_or_default());
         self.commit_now(Command::Assign(Assign { slots, node, boot }));
@@ -153,11 +159,13 @@ impl Cluster {
         self.world.network.profile.duplication = per_mille;
     }
 
-    /// Lets a node ask for a confirmation, and its divider look at the time. It otherwise does that only
-    /// every 100 or 200 ms.
-    pub fn wake_divider(&mut self, node: usize) {
-        self.world.beat(node);
-        self.world.divide(node, Divider::handle_timeout);
+    /// Lets a node ask for a confirmation, and its divider look at the time, sooner than it would.
+    pub fn wake_divider(&mut self, number: usize) {
+        let node = &mut self.world.nodes[number];
+        node.confirmer = node.boot.map(|boot| Confirmer::new(node.id(), boot));
+        self.world.run_node(number);
+        self.world.nodes[number].serve(self.world.now, Service::handle_timeout);
+        self.world.run_node(number);
     }
 
     /// The ways in which a node misbehaves while it runs.
@@ -181,8 +189,8 @@ impl Cluster {
     /// with the buckets that it would have saved in a graceful shutdown.
     pub fn restart_issuer(&mut self, number: usize) -> Vec<Command> {
         let node = &mut self.world.nodes[number];
-        let (mono, divider) = (node.mono(self.world.now), node.divider.take());
-        let saved = divider.map(|it| it.into_hand_over(mono, &node.ledger));
+        let (mono, service) = (node.mono(self.world.now), node.service.take());
+        let saved = service.map(|it| it.into_saved_buckets(mono, &node.ledger));
         self.world.crash_node(number);
         self.world.start_node(number);
         self.note_takeover();

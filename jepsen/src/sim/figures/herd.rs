@@ -4,11 +4,9 @@
 //! A new issuer also asks every edge what it holds of each account, to find lost units. The issuer
 //! sets the pace of these counts itself, so they are shown beside the herd and not as a part of it.
 
-use super::super::cluster::Cluster;
 use super::super::traffic::Traffic;
 use super::Figure;
 use super::trial::{Setup, Trial};
-use tollgate_core::base::ids::Slot;
 
 pub(super) const EDGES: usize = 1000;
 /// Customers in all …
@@ -55,23 +53,6 @@ fn load(trial: &mut Trial, lasts_ms: u64) -> Traffic {
     })
 }
 
-/// Lets the second node issue, and runs until the ledger has given it a slot. What edges send until
-/// then reaches no issuer.
-fn take_over(trial: &mut Trial) {
-    let successor = trial.cluster.world.nodes[1].id();
-    trial.measuring().issuer = successor;
-    let has_slot = |cluster: &Cluster| {
-        let owner = |slot: &Slot| cluster.ledger().route(*slot).owner;
-        let mut owners = cluster.world.slots.iter().filter_map(owner);
-        owners.any(|(node, _)| node == successor)
-    };
-    let deadline = trial.now() + AFTER_MS;
-    while !has_slot(&trial.cluster) {
-        assert!(trial.now() < deadline, "no node takes over");
-        load(trial, 1);
-    }
-}
-
 /// The most in any part.
 fn peak(parts: &[Traffic], count: fn(&Traffic) -> u64) -> u64 {
     parts.iter().map(count).max().unwrap_or(0)
@@ -80,7 +61,7 @@ fn peak(parts: &[Traffic], count: fn(&Traffic) -> u64) -> u64 {
 /// Measures what this many edges ask once the trouble is over, and how soon all are served.
 ///
 /// # Panics
-/// Panics if no edge runs out of units, or no node takes over.
+/// Panics if no edge runs out of units.
 #[must_use]
 pub fn after(trouble: Trouble, edges: usize) -> Figure {
     let mut trial = Trial::start(Setup {
@@ -99,13 +80,14 @@ pub fn after(trouble: Trouble, edges: usize) -> Figure {
                 trial.cluster.cut_off(edge, lasts_ms);
             }
         }
-        Trouble::NoIssuer => trial.cluster.world.nodes[0].issuer = None,
+        Trouble::NoIssuer => trial.cluster.handicaps(0).ignores_leases = true,
     }
     load(&mut trial, TROUBLE_MS);
     let (over_at, ran_out) = (trial.now(), trial.tally().starved.len());
     assert!(ran_out > 0, "no edge ran out of units");
     if matches!(trouble, Trouble::NoIssuer) {
-        take_over(&mut trial);
+        let slots = Vec::from_iter(trial.cluster.world.slots.clone());
+        trial.cluster.assign(slots, 1);
     }
     let (mut parts, mut served_ms) = (Vec::new(), None);
     while trial.now() < over_at + AFTER_MS {

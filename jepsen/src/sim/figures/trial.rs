@@ -14,7 +14,7 @@ use std::cell::{Ref, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::task::Waker;
-use tollgate_core::base::ids::{NodeId, Slot, Units};
+use tollgate_core::base::ids::{Slot, Units};
 use tollgate_core::model::account::Per;
 use tollgate_core::model::calendar::StatedCalendar;
 use tollgate_core::model::catalog::{Allowance, Limit, OnUnavailable};
@@ -80,16 +80,18 @@ impl Setup {
         (scenario.journals, scenario.profile.delay_ms) = (Journals::None, DELAY_MS);
         // A scripted run would begin at midnight.
         scenario.clocks.begin -= self.day_left_ms.map_or(0, |ms| DAY_TRIAL_BEGINS_MS + ms);
-        let mut world = World::new(scenario, Script::default(), Story::new(Detail::Verdict));
+        let script = Script {
+            holds_slots: true,
+            ..Script::default()
+        };
+        let mut world = World::new(scenario, script, Story::new(Detail::Verdict));
         world.slots = (0..self.callers)
             .map(|caller| Slot::of(&catalog::customer(caller)))
             .collect();
         world.measuring = Some(Measuring {
-            issuer: NodeId(1),
             commits_fast: self.commits_fast,
             clock: None,
             traffic: Traffic::default(),
-            reports_due: vec![0; self.nodes],
         });
         world
     }
@@ -173,6 +175,8 @@ impl Trial {
         for items in parts(items) {
             cluster.commit(Change::Apply { items });
         }
+        cluster.run_until(|world| world.nodes[0].boot.is_some());
+        cluster.assign(Vec::from_iter(cluster.world.slots.clone()), 0);
         cluster.run_until(|world| {
             let is_owned = |slot: &Slot| world.nodes[0].ledger.route(*slot).owner.is_some();
             let mut edges = world.edges.iter().map(|edge| edge.process.as_ref());

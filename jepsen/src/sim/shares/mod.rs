@@ -1,12 +1,11 @@
 //! Simulates rate and concurrency limits alongside the quotas and under the same faults.
 //!
-//! `node.rs` drives a divider on each node, and `holdings.rs` reads the shares of the edges for the
+//! `holdings.rs` reads the shares of the edges for the
 //! [`observer`]. [`usable`] checks that the limits can be used again after all faults have healed.
 //! The scenarios in `jepsen/tests/suite/rates` use `scripted.rs` and `clients.rs`.
 
 mod clients;
 mod holdings;
-mod node;
 mod observer;
 mod scripted;
 mod usable;

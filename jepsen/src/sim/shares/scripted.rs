@@ -165,15 +165,13 @@ impl Cluster {
     /// Panics if the node is not running.
     #[must_use]
     pub fn divider(&self, node: usize) -> &Divider {
-        let divider = self.world.nodes[node].divider.as_ref();
-        divider.expect("the node is down")
+        let service = self.world.nodes[node].service.as_ref();
+        service.expect("the node is down").divider()
     }
 
     /// Sets the bytes that a running node may spend on the subjects of rates, and on those of quotas.
     pub fn set_subject_budgets(&mut self, node: usize, budgets: SubjectBudgets) {
-        let node = &mut self.world.nodes[node];
-        (node.divider.iter_mut()).for_each(|it| it.set_subject_budget(budgets.rates));
-        (node.issuer.iter_mut()).for_each(|it| it.set_subject_budget(budgets.quotas));
+        self.world.nodes[node].serve(self.world.now, |service, _, _| service.set_budgets(budgets));
     }
 
     /// Runs until an edge has just sent its keepalives.

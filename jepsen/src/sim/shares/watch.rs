@@ -57,7 +57,7 @@ impl Watch {
     }
 
     /// An issuer grants an ask.
-    pub(super) fn decide(&mut self, now: u64, ask: (Boot, AskNo)) {
+    pub(in super::super) fn decide(&mut self, now: u64, ask: (Boot, AskNo)) {
         if !self.customers.is_empty() {
             self.decided.insert(ask, now);
         }

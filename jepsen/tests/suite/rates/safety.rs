@@ -109,6 +109,7 @@ pub(super) fn fast_next_issuer(seed: u64) {
     cluster.run_to_keepalive(0);
     let interval_ms = cluster.now() - last;
     cluster.run_for(3 * interval_ms - (CONFIRMATION_TTL_MS - 30));
+    cluster.wake_divider(0);
     cluster.cut_links(0, &[1, 2], LONG);
     cluster.isolate_node(0);
     cluster.move_slot_to(1);

@@ -1,78 +1,20 @@
 //! Admin tokens, approvals and the evidence for auditors, through the command line and plain HTTP.
 
-use crate::process::{DEADLINE, Exit, PROGRAM, Process, Said, run, until};
+use super::dev::Dev;
+use crate::process::{DEADLINE, Exit, run, until};
 use crate::repeats::when_available;
 use serde_json::{Value, json};
-use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
-use tempfile::TempDir;
 use tollgate_node::admin::ANONYMOUS_CONNECTIONS_MAX;
 
-/// A `tollgate dev` with the sample catalog. Its first administrator is called `admin`.
-struct Dev {
-    process: Process,
-    dir: TempDir,
-    address: String,
-    /// The token in the printed link.
-    token: String,
-}
-
 impl Dev {
-    fn start() -> Self {
-        Self::start_in(tempfile::tempdir().unwrap())
-    }
-
-    fn start_in(dir: TempDir) -> Self {
-        let words = "dev --listen 0 --proxy-listen 0".split(' ');
-        let mut process = Process::spawn(dir.path(), "dev", Command::new(PROGRAM).args(words));
-        let printed = until("the greeting of dev", || {
-            process.must_run();
-            Some(process.said()).filter(|printed| printed.contains("Press Ctrl-C"))
-        });
-        let (before, after) = printed.split_once("/console#token=").unwrap();
-        Self {
-            address: before.rsplit_once("http://").unwrap().1.to_owned(),
-            token: after.lines().next().unwrap().to_owned(),
-            process,
-            dir,
-        }
-    }
-
-    fn crash_and_restart(self) -> Self {
-        drop(self.process);
-        Self::start_in(self.dir)
-    }
-
-    fn run_with(&self, line: &str, env: &[(&str, &str)]) -> Said {
-        run(self.dir.path(), &line.split(' ').collect::<Vec<_>>(), env)
-    }
-
-    fn run(&self, line: &str) -> Said {
-        self.run_with(line, &[])
-    }
-
-    fn json(&self, line: &str, exit: Exit) -> Value {
-        self.run(&format!("{line} --output json")).json(exit)
-    }
-
-    fn text(&self, line: &str) -> String {
-        let said = self.run(line);
-        assert_eq!(said.exit(), Exit::Ok, "{said}");
-        said.out()
-    }
-
-    fn write(&self, file: &str, text: &str) {
-        fs::write(self.dir.path().join(file), text).unwrap();
-    }
-
     /// Makes a request over plain HTTP. Returns `None` if the connection is closed without a response.
     fn try_http(&self, start: &str, headers: &[&str], body: &str) -> Option<(u16, String)> {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
+        let mut stream = TcpStream::connect(self.api.address).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
         let headers: String = headers.iter().map(|line| format!("{line}\r\n")).collect();
-        let (host, length) = (&self.address, body.len());
+        let (host, length) = (&self.api.address, body.len());
         let request = format!(
             "{start} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\ncontent-length: {length}\r\n\
              {headers}\r\n{body}"
@@ -107,7 +49,7 @@ fn a_token_has_its_role_until_it_expires_or_is_revoked() {
         assert!(response.contains("www-authenticate: Bearer"), "{response}");
         assert!(!response.contains("x-tollgate-revision"), "{response}");
     }
-    assert_eq!(body(&me(&dev.token).1)["role"], "admin");
+    assert_eq!(body(&me(&dev.api.token).1)["role"], "admin");
 
     let token = dev.text("token create --role operator --name ci --expires 30d");
     let (start, _secret) = token.rsplit_once('_').unwrap();
@@ -143,16 +85,16 @@ fn a_token_has_its_role_until_it_expires_or_is_revoked() {
     let shown = dev.text("token list --all") + &dev.text("audit list --output json");
     assert!(!(shown + &dev.process.said()).contains(token.trim()));
 
-    let first = dev.token.clone();
-    assert_eq!(dev.crash_and_restart().token, first);
+    let first = dev.api.token.clone();
+    assert_eq!(dev.crash_and_restart().api.token, first);
 }
 
 #[test]
 fn other_sites_cannot_make_changes_and_anonymous_clients_leave_room() {
     let dev = Dev::start();
     let (auth, own) = (
-        bearer(&dev.token),
-        format!("origin: http://{}", dev.address),
+        bearer(&dev.api.token),
+        format!("origin: http://{}", dev.api.address),
     );
     let key = r#"{"license":"acme-free","reason":"a test"}"#;
     for (header, expected) in [
@@ -171,7 +113,7 @@ fn other_sites_cannot_make_changes_and_anonymous_clients_leave_room() {
     until("an anonymous connection to be turned away", || {
         idle.clear();
         for _ in 0..ANONYMOUS_CONNECTIONS_MAX {
-            let mut stream = TcpStream::connect(&dev.address).unwrap();
+            let mut stream = TcpStream::connect(dev.api.address).unwrap();
             let _ = stream.write_all(b"GET ");
             idle.push(stream);
         }
@@ -239,7 +181,7 @@ fn a_change_waits_for_another_person_through_a_crash() {
     assert_eq!(dev.http("GET /admin/v1/me", &[&later], "").0, 401);
 
     let request = json!({ "license": "acme-free", "reason": "a test" }).to_string();
-    let (status, response) = dev.http("POST /admin/v1/keys", &[&bearer(&dev.token)], &request);
+    let (status, response) = dev.http("POST /admin/v1/keys", &[&bearer(&dev.api.token)], &request);
     assert_eq!(status, 202, "{response}");
     assert!(response.contains("content-type: application/json"));
     let key = body(&response);
@@ -254,7 +196,7 @@ fn a_change_waits_for_another_person_through_a_crash() {
     let shown = dev.text(&format!("change show {file}"));
     assert!(shown.contains("+ customer/customer-1999"), "{shown}");
     let approve = |id: &Value| format!("change approve {id} --reason checked");
-    let own_token = [("TOLLGATE_TOKEN", dev.token.as_str())];
+    let own_token = [("TOLLGATE_TOKEN", dev.api.token.as_str())];
     (dev.run_with(&approve(&file), &own_token)).fails(Exit::Failed, &["another person must"]);
     for id in [&file, &token["change"]] {
         let done = dev.json(&format!("{} --admin bob", approve(id)), Exit::Ok);

@@ -1,16 +1,15 @@
 //! Sinks and webhooks against mocks on loopback. [`super::story`] covers a change of leader.
 
+use super::dev::Dev;
 use super::receiver::{Receiver, Reply};
 use super::stripe::{DUPLICATE, field};
 use crate::cluster::Cluster;
-use crate::guarding::setup::{address, greeting, start_dev};
-use crate::process::{Exit, Process, Said, get, post, run, until};
+use crate::process::{Exit, get, post, until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener};
-use tempfile::TempDir;
+use std::net::TcpListener;
 
 const CATALOG: &str = r#"
     [[plan]]
@@ -31,41 +30,18 @@ const CATALOG: &str = r#"
     plan = "pro"
 "#;
 
-/// A `tollgate dev`, which may send to loopback.
-struct Dev {
-    _process: Process,
-    edge: SocketAddr,
-    dir: TempDir,
-}
-
 impl Dev {
-    fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("catalog.toml"), CATALOG).unwrap();
-        let arguments = ["--catalog", "catalog.toml", "--output", "json"];
-        let (process, printed) = start_dev(dir.path(), &arguments);
-        Self {
-            _process: process,
-            edge: address(&greeting(&printed)["http"]),
-            dir,
-        }
-    }
-
-    fn run(&self, line: &str) -> Said {
-        run(self.dir.path(), &Vec::from_iter(line.split(' ')), &[])
-    }
-
     fn read(&self, line: &str) -> Value {
-        self.run(&format!("{line} --output json")).json(Exit::Ok)
+        self.json(line, Exit::Ok)
     }
 
-    fn change(&self, line: &str) -> Value {
+    fn done(&self, line: &str) -> Value {
         self.read(&format!("{line} --reason test"))
     }
 
     /// Uses some units with a new key, and waits until the ledger has them.
     fn spend(&self, license: &str, options: &str, cost: u64) {
-        let key = self.change(&format!("key create --license {license}{options}"));
+        let key = self.done(&format!("key create --license {license}{options}"));
         let check = json!({ "credential": key["credential"], "cost": cost }).to_string();
         until("an admitted check", || {
             let (_, answer) = post(&self.edge, "/v1/check", &check)?;
@@ -102,7 +78,7 @@ fn sinks_deliver_live_usage_and_keep_what_is_rejected_until_somebody_decides() {
         true => Reply::With(422, "unknown subject"),
         false => Reply::With(204, ""),
     });
-    let dev = Dev::start();
+    let dev = Dev::with_catalog(CATALOG);
     fs::write(dev.dir.path().join("key.txt"), "sk_test_1\n").unwrap();
     let create = format!("sink create stripe --format stripe --url {}", stripe.url());
     for (more, field) in [
@@ -115,7 +91,7 @@ fn sinks_deliver_live_usage_and_keep_what_is_rejected_until_somebody_decides() {
     }
     let create = format!("{create} --secret-file key.txt --event-names requests=api_calls");
     let create = format!("{create} --idempotency-key once");
-    assert_eq!(dev.change(&create), dev.change(&create));
+    assert_eq!(dev.done(&create), dev.done(&create));
     dev.run(&format!(
         "sink update stripe --url {} --reason test",
         picky.url()
@@ -125,7 +101,7 @@ fn sinks_deliver_live_usage_and_keep_what_is_rejected_until_somebody_decides() {
     dev.spend("acme-pro", "", 7);
     dev.spend("acme-pro", " --environment test", 1000);
     dev.spend("globex-pro", "", 5);
-    dev.change("usage seal");
+    dev.done("usage seal");
     dev.counts("sink stripe", [1, 1, 1]);
     let rejected = dev.run("sink rejected stripe").out();
     assert!(rejected.contains("5 requests of globex"), "{rejected}");
@@ -133,8 +109,8 @@ fn sinks_deliver_live_usage_and_keep_what_is_rejected_until_somebody_decides() {
 
     let mapped = "[[customer]]\nid = 'globex'\nmetadata = { stripe_customer_id = 'cus_globex' }";
     fs::write(dev.dir.path().join("globex.toml"), mapped).unwrap();
-    dev.change("apply -f globex.toml");
-    assert_eq!(dev.change("sink retry stripe --all")["changed"], 1);
+    dev.done("apply -f globex.toml");
+    assert_eq!(dev.done("sink retry stripe --all")["changed"], 1);
     dev.counts("sink stripe", [2, 1, 0]);
     let requests = stripe.requests();
     let events = BTreeSet::from_iter(requests.iter().map(|request| {
@@ -154,7 +130,7 @@ fn sinks_deliver_live_usage_and_keep_what_is_rejected_until_somebody_decides() {
 
     // One record spoils the batch, and the other is delivered nevertheless.
     let url = picky.url();
-    dev.change(&format!(
+    dev.done(&format!(
         "sink create picky --format cloudevents --from oldest --url {url}"
     ));
     dev.counts("sink picky", [1, 1, 1]);
@@ -163,13 +139,13 @@ fn sinks_deliver_live_usage_and_keep_what_is_rejected_until_somebody_decides() {
         rejected["error"],
         "the receiver answered 422: unknown subject"
     );
-    dev.change(&format!(
+    dev.done(&format!(
         "sink discard picky --numbers {}",
         rejected["number"]
     ));
     dev.counts("sink picky", [1, 1, 0]);
     assert_eq!(dev.read("sink list")[0]["status"]["discarded"], 1);
-    dev.change("sink delete picky");
+    dev.done("sink delete picky");
     dev.run("sink get picky")
         .fails(Exit::NotFound, &["sink picky"]);
 }
@@ -180,20 +156,20 @@ fn a_webhook_hears_of_an_expiry_and_is_signed_with_both_secrets_after_a_rotation
         [] => Reply::With(307, ""),
         _ => Reply::With(200, ""),
     });
-    let dev = Dev::start();
+    let dev = Dev::with_catalog(CATALOG);
     let create = format!("webhook create app --url {} --paused", endpoint.url());
     dev.run(&format!("{create} --events expired --reason test"))
         .fails(Exit::Usage, &["key_expired"]);
     let create = format!("{create} --events key_expired --idempotency-key once");
-    let first = dev.change(&create)["secret"].take();
-    assert_eq!(dev.change(&create)["secret"], Value::Null);
-    let second = dev.change("webhook update app --rotate-secret")["secret"].take();
-    let key = dev.change("key create --license acme-pro --expires 1s")["key"].take();
+    let first = dev.done(&create)["secret"].take();
+    assert_eq!(dev.done(&create)["secret"], Value::Null);
+    let second = dev.done("webhook update app --rotate-secret")["secret"].take();
+    let key = dev.done("key create --license acme-pro --expires 1s")["key"].take();
     until("the event about the expiry", || {
         dev.run("events").out().contains("expired").then_some(())
     });
     assert!(endpoint.requests().is_empty(), "it is paused");
-    dev.change("webhook resume app");
+    dev.done("webhook resume app");
     until("the delivery", || {
         (dev.read("webhook get app")["status"]["delivered"] == 1).then_some(())
     });
@@ -212,7 +188,7 @@ fn a_webhook_hears_of_an_expiry_and_is_signed_with_both_secrets_after_a_rotation
         }
     }
 
-    dev.change("change policy --require delivery");
+    dev.done("change policy --require delivery");
     let rotate = "webhook update app --rotate-secret --reason test --output json";
     let pending = dev.run(rotate).json(Exit::Pending);
     let secret = pending["credential"].as_str().unwrap();
@@ -262,9 +238,9 @@ fn a_webhook_repeats_every_failure_and_is_paused_when_its_endpoint_is_gone() {
     let endpoint = Receiver::start(|_, earlier| {
         Reply::With(*[409, 400, 410].get(earlier.len()).unwrap_or(&200), "")
     });
-    let dev = Dev::start();
-    dev.change(&format!("webhook create app --url {}", endpoint.url()));
-    dev.change("key create --license acme-pro --expires 1h");
+    let dev = Dev::with_catalog(CATALOG);
+    dev.done(&format!("webhook create app --url {}", endpoint.url()));
+    dev.done("key create --license acme-pro --expires 1h");
     let status = until("the attempts to end", || {
         let status = dev.read("webhook get app")["status"].take();
         (status["state"] == "paused" || status["cursor"] == 1).then_some(status)
@@ -274,6 +250,6 @@ fn a_webhook_repeats_every_failure_and_is_paused_when_its_endpoint_is_gone() {
         (3, &json!(1))
     );
     assert!(dev.read("audit list").to_string().contains("410 Gone"));
-    dev.change("webhook resume app");
+    dev.done("webhook resume app");
     dev.counts("webhook app", [1, 0, 0]);
 }

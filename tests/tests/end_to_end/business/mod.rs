@@ -8,6 +8,7 @@ mod company;
 mod console;
 mod delivery;
 mod deploy;
+mod dev;
 mod edges;
 mod invoices;
 mod large_catalog;

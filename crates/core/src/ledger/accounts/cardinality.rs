@@ -12,7 +12,7 @@ use super::AccountLayer;
 use crate::ledger::tables::alarms::Alarm;
 use crate::model::account::{AccountId, Name};
 use crate::model::subject_memory::SubjectMemory;
-use crate::protocol::version::CLUSTER_VERSION_5;
+use crate::protocol::rules::Rule;
 use std::collections::BTreeMap;
 
 /// The most accounts of subjects that one license may have in one window of one limit, below cluster
@@ -69,7 +69,7 @@ impl UserAccountLimit {
         }
         let count =
             room_of(account).and_then(|(license, window)| self.rows.get(license)?.get(window));
-        let most = match cluster_version >= CLUSTER_VERSION_5 {
+        let most = match Rule::ManySubjects.applies_at(cluster_version) {
             true => SUBJECT_ACCOUNTS_MAX,
             false => USER_ACCOUNTS_MAX,
         };

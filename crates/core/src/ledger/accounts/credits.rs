@@ -17,7 +17,7 @@ use crate::ledger::tables::events::EventKind;
 use crate::ledger::tables::kinds::KIND_CREDIT;
 use crate::model::account::{AccountId, Name};
 use crate::planted::planted;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -231,7 +231,7 @@ impl AccountLayer {
 
     /// Records the events of credits that have expired with units left.
     pub(in crate::ledger) fn note_expired_credits(&mut self) {
-        if self.cluster_version() < CLUSTER_VERSION_4 {
+        if !self.follows(Rule::LaterEvents) {
             return;
         }
         let due = self.credits.expiring.range(..=(self.meta.time, u64::MAX));

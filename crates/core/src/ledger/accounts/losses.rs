@@ -12,7 +12,7 @@ use crate::model::account::{AccountId, Name};
 use crate::protocol::admin::{AdminReply, Census};
 use crate::protocol::audit::Action;
 use crate::protocol::losses::{LOSS_LINES_MAX, Losses};
-use crate::protocol::version::CLUSTER_VERSION_2;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ impl AccountLayer {
     }
 
     pub(in crate::ledger) fn note_losses(&mut self, losses: &Losses) {
-        if self.cluster_version() < CLUSTER_VERSION_2 {
+        if !self.follows(Rule::Losses) {
             return;
         }
         for line in losses.lines.iter().take(LOSS_LINES_MAX) {

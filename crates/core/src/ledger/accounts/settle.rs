@@ -9,7 +9,7 @@ use crate::model::account::Name;
 use crate::model::calendar::Span;
 use crate::planted::planted;
 use crate::protocol::command::SpentLine;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 
 impl AccountLayer {
     /// Settles a line of which neither the license nor the time is known, by the present terms.
@@ -19,7 +19,7 @@ impl AccountLayer {
         session: SessionId,
         line: &SpentLine,
     ) -> Option<Beyond> {
-        if self.cluster_version() < CLUSTER_VERSION_4 {
+        if !self.follows(Rule::UsageItems) {
             let row = self.spend(session, line, None)?;
             return self.classify(&line.account, &row, line.into());
         }

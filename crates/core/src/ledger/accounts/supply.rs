@@ -7,7 +7,7 @@ use crate::base::ids::Units;
 use crate::catalog::QuotaTerms;
 use crate::model::account::AccountId;
 use crate::model::catalog::QUOTA_MAX;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 
 /// What an account can have at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl AccountLayer {
 
     /// The credits that an account holds or can take, and whether other accounts hold further ones.
     fn credits_left(&self, account: &AccountId, tally: &Tally) -> (Units, bool) {
-        let is_old = self.cluster_version() < CLUSTER_VERSION_4;
+        let is_old = !self.follows(Rule::SharedCredits);
         let (mut left, mut elsewhere): (Units, Units) = (0, 0);
         for (id, credit) in self.credits_of(account) {
             let mut others = credit

@@ -19,7 +19,7 @@ use crate::model::account::{AccountId, Per};
 use crate::model::catalog::Overage;
 use crate::planted::planted;
 use crate::protocol::command::SpentLine;
-use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_4};
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -173,7 +173,7 @@ impl AccountLayer {
     ) -> Option<QuotaTerms> {
         let kept = tally.terms.filter(|_| !row.takes_units(self.meta.time));
         let terms = || kept.or_else(|| self.terms_of(account)).or(tally.terms);
-        (self.meta.cluster_version >= CLUSTER_VERSION_2).then(terms)?
+        self.follows(Rule::Tallies).then(terms)?
     }
 
     /// Adjusts the credits that an account holds, after its outstanding units have changed.
@@ -203,9 +203,7 @@ impl AccountLayer {
         planted!(no_thresholds_after_a_raise, {
             is_raised = false;
         });
-        if let Some(stored) =
-            stored.filter(|_| is_raised && self.cluster_version() >= CLUSTER_VERSION_4)
-        {
+        if let Some(stored) = stored.filter(|_| is_raised && self.follows(Rule::LaterEvents)) {
             let taken =
                 stored.percent_taken(stored.used(&row).saturating_sub(reported.units()), terms);
             let is_kept = |it: &u8| *it <= stored.reached && taken >= Some((*it).into());

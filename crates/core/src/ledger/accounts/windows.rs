@@ -24,7 +24,7 @@ use crate::model::account::{AccountId, Environment, Name};
 use crate::model::calendar::{GRACE_MS, Span};
 use crate::model::window::Window;
 use crate::planted::planted;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use std::collections::BTreeSet;
 
 /// How long before a window begins its units can be had: edges take them over the last minute, not
@@ -193,7 +193,7 @@ impl AccountLayer {
             let owner = format!("{environment}/{customer}/");
             let ahead = self.accounts_of(&owner).filter(|(account, row)| {
                 let (id, now) = (account.parts().window, self.meta.time);
-                let may_be_cut = self.cluster_version() >= CLUSTER_VERSION_4
+                let may_be_cut = self.follows(Rule::CalendarChanges)
                     && id.window() == Window::BillingPeriod
                     && now < row.ends_at;
                 may_be_cut || (!account.is_endless() && now <= id.start())

@@ -10,10 +10,10 @@ use crate::model::account::Name;
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::billing::BillingChange;
+use crate::protocol::rules::Rule;
 use crate::protocol::set_aside::{
     SetAsideLine, SetAsidePart, units_by_account, units_by_license, units_by_meter,
 };
-use crate::protocol::version::CLUSTER_VERSION_5;
 use serde_json::json;
 
 /// A change that is valid and would have an effect.
@@ -96,7 +96,7 @@ impl Checked<'_> {
                 let units = units_by_meter(entries);
                 let mut after =
                     json!({ "edge": part.edge, "session": part.session, "units": units });
-                if ledger.cluster_version() >= CLUSTER_VERSION_5 {
+                if ledger.follows(Rule::CheckedImports) {
                     after["licenses"] = json!(units_by_license(entries));
                     after["quotas"] = json!(units_by_account(entries));
                 }

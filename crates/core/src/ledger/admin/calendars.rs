@@ -12,7 +12,7 @@ use crate::model::account::{Environment, Name};
 use crate::model::catalog::{Customer, License};
 use crate::protocol::admin::Item;
 use crate::protocol::item::ItemView;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most customers whose calendars one `Tick` updates.
@@ -27,7 +27,7 @@ impl AdminLayer {
     /// Records the calendars that these items are about to replace.
     pub(super) fn keep_calendars(&mut self, items: &[Item]) -> Concerned {
         let mut concerned = Concerned::new();
-        if self.cluster_version() < CLUSTER_VERSION_4 {
+        if !self.follows(Rule::CalendarChanges) {
             return concerned;
         }
         let catalog = &self.catalog;

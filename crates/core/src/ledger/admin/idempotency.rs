@@ -9,7 +9,7 @@ use crate::catalog::idempotency::{Holder, Remembered};
 use crate::protocol::access::{AccessReply, ResourceKind};
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::resources::FileGuard;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 
 impl AdminLayer {
     /// True if a reply is remembered under the command's idempotency key. The command then gets that
@@ -44,7 +44,7 @@ pub(super) fn apply_once(
         content,
         reply: reply.clone(),
     };
-    if ledger.cluster_version() >= CLUSTER_VERSION_4 {
+    if ledger.follows(Rule::PersonalIdempotency) {
         if let Some(holder) = holder_of(ledger, &remembered) {
             ledger.catalog.replies.remember(holder, remembered);
         }

@@ -10,7 +10,7 @@ use crate::model::account::Name;
 use crate::protocol::admin::{AdminCommand, AdminReply, Change, Item, malformed_reason};
 use crate::protocol::audit::AuditEntry;
 use crate::protocol::resources::FileGuard;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use std::sync::Arc;
 
 /// A dry run of a catalog file on a partial copy of the catalog.
@@ -68,7 +68,7 @@ impl Trial {
     /// The guard that ties these items to the copied records. There is none below cluster version 4.
     #[must_use]
     pub fn guard(&self, items: &[Item]) -> Option<FileGuard> {
-        (self.copy.cluster_version() >= CLUSTER_VERSION_4).then(|| FileGuard {
+        self.copy.follows(Rule::FileGuards).then(|| FileGuard {
             revision: self.revision(),
             named: self.copy.catalog.hash_of_named(items),
         })

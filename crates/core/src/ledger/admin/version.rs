@@ -6,7 +6,7 @@ use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply, Change};
 use crate::protocol::audit::Action;
-use crate::protocol::version::{CLUSTER_VERSION_3, CLUSTER_VERSION_4};
+use crate::protocol::rules::Rule;
 use serde_json::json;
 
 impl AdminLayer {
@@ -44,10 +44,11 @@ pub(super) fn raise(ledger: &mut AdminLayer, command: &AdminCommand, to: u32) ->
     }
     ledger.meta.cluster_version = to;
     ledger.catalog.set_cluster_version(to);
-    if from < CLUSTER_VERSION_3 && to >= CLUSTER_VERSION_3 {
+    let begins = |rule: Rule| !rule.applies_at(from) && rule.applies_at(to);
+    if begins(Rule::Statements) {
         ledger.begin_billing();
     }
-    if from < CLUSTER_VERSION_4 && to >= CLUSTER_VERSION_4 {
+    if begins(Rule::CatalogHistory) {
         ledger.begin_history();
         ledger.pass_over_expired_credits();
         super::idempotency::assign_holders(ledger);

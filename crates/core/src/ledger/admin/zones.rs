@@ -9,7 +9,7 @@ use crate::model::calendar::Zone;
 use crate::protocol::admin::Item;
 use crate::protocol::calendars::complete_zones;
 use crate::protocol::item::ItemView;
-use crate::protocol::version::CLUSTER_VERSION_2;
+use crate::protocol::rules::Rule;
 use std::borrow::Cow;
 
 impl AdminLayer {
@@ -20,7 +20,7 @@ impl AdminLayer {
     /// begin new windows for any other rule, so a zone keeps its stored rule until the version is
     /// raised.
     pub fn choose_zone_rules(&self, items: &mut [Item]) {
-        if self.cluster_version() >= CLUSTER_VERSION_2 {
+        if self.follows(Rule::ZoneHistory) {
             return complete_zones(items);
         }
         for item in items {
@@ -36,7 +36,7 @@ impl AdminLayer {
     /// stored one, so that it applies only after the windows that can already be leased from.
     pub(super) fn with_zone_history<'a>(&self, items: &'a [Item]) -> Cow<'a, [Item]> {
         let mut merged = Cow::Borrowed(items);
-        if self.cluster_version() < CLUSTER_VERSION_2 {
+        if !self.follows(Rule::ZoneHistory) {
             return merged;
         }
         for (at, item) in items.iter().enumerate() {

@@ -14,7 +14,7 @@ use crate::base::ids::Units;
 use crate::base::time::LedgerTime;
 use crate::model::account::Name;
 use crate::protocol::billing::Part;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 
 /// The two parts of usage that an invoice has, or a change of them.
@@ -165,7 +165,7 @@ impl BillingLayer {
     }
 
     fn archive_amendment(&mut self, amendment: Amendment) {
-        if self.cluster_version() >= CLUSTER_VERSION_4 && amendment.change != Billable::default() {
+        if self.follows(Rule::Amendments) && amendment.change != Billable::default() {
             self.append_to_archive(vec![ArchiveEntry::Amendment(amendment)]);
         }
     }

@@ -21,7 +21,7 @@ use crate::protocol::direct_report::{
     REPORT_AGE_MAX_MS, REPORT_AHEAD_MAX_MS, Receipt, ReportKey,
 };
 use crate::protocol::report_date::UsageItem;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ impl BillingLayer {
         key: &ProvenKey,
         now: LedgerTime,
     ) -> Option<DirectStep> {
-        if self.cluster_version() < CLUSTER_VERSION_4 {
+        if !self.follows(Rule::DirectReports) {
             return None;
         }
         // Usage belongs to the last moment at which its caller was accepted, at the latest.

@@ -37,7 +37,7 @@ use crate::base::table::Table;
 use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::{HOUR_MS, LedgerTime};
 use crate::model::account::Name;
-use crate::protocol::version::CLUSTER_VERSION_3;
+use crate::protocol::rules::Rule;
 use parts::{Parts, Subtotal};
 use periods::{BillingPeriod, ClosedPeriods, PeriodKey, TotalKey};
 use sealing::{SEALED_AT_ONCE_MAX, UnsealedKey};
@@ -213,7 +213,7 @@ impl BillingLayer {
     }
 
     fn has_billing(&self) -> bool {
-        self.cluster_version() >= CLUSTER_VERSION_3
+        self.follows(Rule::Statements)
     }
 
     /// Notes that the cluster has just reached version 3. The usage that it has recorded so far has

@@ -14,7 +14,7 @@ use crate::model::catalog::LicenseStatus;
 use crate::planted::planted;
 use crate::protocol::command::{Report, ReportReply, SpentLine, UsageLine};
 use crate::protocol::report_date::{ReportDate, UsageItem};
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use std::borrow::Cow;
 
 impl BillingLayer {
@@ -27,7 +27,7 @@ impl BillingLayer {
         if let Err(reply) = self.accept_report(report) {
             return reply;
         }
-        let has_items = date.filter(|_| self.cluster_version() >= CLUSTER_VERSION_4);
+        let has_items = date.filter(|_| self.follows(Rule::UsageItems));
         if let Some(items) = has_items.and_then(|date| date.items_of(report)) {
             for item in &items {
                 planted!(missed_change_outlasts_its_period, {
@@ -67,7 +67,7 @@ impl BillingLayer {
         }
         for line in usage {
             let happened = happened.max(self.catalog.created_at(&line.license));
-            let state = (self.cluster_version() >= CLUSTER_VERSION_4).then(|| {
+            let state = self.follows(Rule::CatalogHistory).then(|| {
                 self.catalog
                     .subscription(&line.license, AsOf::time(happened))
             });

@@ -20,7 +20,7 @@ use crate::model::catalog::LicenseStatus;
 use crate::protocol::command::UsageLine;
 use crate::protocol::delivery::Format;
 use crate::protocol::report_date::QUARTER_MS;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 
 /// The most records that one command seals. The rest is sealed by the following ticks.
@@ -173,7 +173,7 @@ impl BillingLayer {
         let (now, end) = (self.meta.time, period.end);
         let is_urgent = end.hour() <= now.hour()
             && now < end.plus_ms(HOUR_MS)
-            && self.cluster_version() >= CLUSTER_VERSION_4
+            && self.follows(Rule::InvoiceDeadlines)
             && self.destinations().any(|it| it.1.format == Format::Stripe);
         if is_urgent {
             let from = now.0.saturating_sub(LAST_REPORTS_MS).max(end.0);

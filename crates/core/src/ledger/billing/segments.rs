@@ -7,7 +7,7 @@ use crate::catalog::history::{AsOf, HISTORY_MS, Subscription};
 use crate::model::account::{Environment, Name};
 use crate::model::catalog::{License, LicenseStatus};
 use crate::planted::planted;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 
 /// A span of a period in which the license had one version of a plan and one status.
@@ -93,7 +93,7 @@ impl BillingLayer {
     /// The segments of a period, oldest first. There are none below cluster version 4.
     pub(super) fn segments(&self, license: &License, period: &BillingPeriod) -> Vec<Segment> {
         let mut segments: Vec<Segment> = Vec::new();
-        if self.cluster_version() < CLUSTER_VERSION_4 {
+        if !self.follows(Rule::CatalogHistory) {
             return segments;
         }
         for state in self.subscriptions(&license.id, period) {
@@ -149,7 +149,7 @@ impl BillingLayer {
         let now = self.time();
         for (license, before) in std::mem::take(&mut self.seats.changed) {
             let taken = self.seats_in_use(&license, Environment::Live);
-            if taken == before || self.cluster_version() < CLUSTER_VERSION_4 {
+            if taken == before || !self.follows(Rule::CatalogHistory) {
                 continue;
             }
             let state = self.catalog.subscription(&license, AsOf::time(now));

@@ -7,8 +7,8 @@ use crate::model::key_details::license_key_id;
 use crate::model::problem::Problem;
 use crate::protocol::command::{SpentLine, UsageLine};
 use crate::protocol::report_date::UsageItem;
+use crate::protocol::rules::Rule;
 use crate::protocol::set_aside::{SetAsideLine, SetAsidePart, UsageImport};
-use crate::protocol::version::CLUSTER_VERSION_5;
 
 impl BillingLayer {
     /// Returns the entries that an import would post. There are none if the part has been counted.
@@ -42,7 +42,7 @@ impl BillingLayer {
                 "create it again, or pass --skip-unknown to leave such usage out",
             ));
         }
-        if self.cluster_version() >= CLUSTER_VERSION_5
+        if self.follows(Rule::CheckedImports)
             && let Some((account, license)) =
                 part.lines.iter().find_map(|it| self.foreign_account(it))
         {

@@ -7,7 +7,7 @@ use super::TableLayer;
 use crate::base::ids::{Incarnation, SessionId};
 use crate::base::tagged::{Tagged, is_default};
 use crate::protocol::cluster_info::ClusterId;
-use crate::protocol::version::{CLUSTER_VERSION_2, CLUSTER_VERSION_4};
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 
 /// The cluster's id, and the circumstances in which it was set.
@@ -39,7 +39,7 @@ impl TableLayer {
     /// True if the cluster version allows an id, but none is set yet.
     #[must_use]
     pub fn needs_cluster_id(&self) -> bool {
-        self.cluster_version() >= CLUSTER_VERSION_2 && self.cluster_id().is_none()
+        self.follows(Rule::ClusterId) && self.cluster_id().is_none()
     }
 
     /// True if it is certain that this cluster is not the given one, and was not restored from it.
@@ -63,7 +63,7 @@ impl TableLayer {
         if self.needs_cluster_id() {
             let mut ancestors = Vec::new();
             if let Some(Tagged(parent)) = self.cluster_id.get(&())
-                && self.cluster_version() >= CLUSTER_VERSION_4
+                && self.follows(Rule::Lineage)
             {
                 ancestors.extend(&parent.ancestors);
                 ancestors.push((parent.incarnation, parent.id));
@@ -94,7 +94,7 @@ mod tests {
             entry.map(|entry| (entry.id.0, entry.older_than_id))
         };
         assert_eq!(set(&mut ledger, 6), None, "version 1 has no id");
-        ledger.meta.cluster_version = CLUSTER_VERSION_2;
+        ledger.meta.cluster_version = crate::protocol::version::CLUSTER_VERSION_2;
         let before = ledger.digest();
         assert_eq!(set(&mut ledger, 7), Some((7, false)));
         assert_eq!(set(&mut ledger, 8), Some((7, false)));

@@ -5,7 +5,7 @@ use super::events::EventKind;
 use crate::base::time::{HOUR_MS, LedgerTime};
 use crate::catalog::expiries::Expiring;
 use crate::model::catalog::LicenseStatus;
-use crate::protocol::version::CLUSTER_VERSION_3;
+use crate::protocol::rules::Rule;
 
 /// The most licenses and keys that one `Tick` looks at. The leader ticks again for the rest.
 pub const NOTICES_PER_TICK_MAX: usize = 1024;
@@ -19,11 +19,11 @@ impl TableLayer {
     #[must_use]
     pub fn next_expiry_notice(&self) -> Option<LedgerTime> {
         let due = self.catalog.expiries.next_due();
-        due.filter(|_| self.cluster_version() >= CLUSTER_VERSION_3)
+        due.filter(|_| self.follows(Rule::ExpiryNotices))
     }
 
     pub(in crate::ledger) fn give_expiry_notices(&mut self) {
-        if self.cluster_version() < CLUSTER_VERSION_3 {
+        if !self.follows(Rule::ExpiryNotices) {
             return;
         }
         for _ in 0..NOTICES_PER_TICK_MAX {

@@ -10,7 +10,7 @@ use crate::base::tagged::Tagged;
 use crate::base::time::{HOUR_MS, LedgerTime};
 use crate::model::account::Name;
 use crate::protocol::command::ManyNetworks;
-use crate::protocol::version::CLUSTER_VERSION_2;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 
 /// A key that is used from many networks raises an event only if that was not recorded of it within
@@ -55,7 +55,7 @@ impl TableLayer {
     /// Notes usage of a key that is in the catalog.
     pub(in crate::ledger) fn note_use(&mut self, key: &Name, happened: LedgerTime) {
         let at = LedgerTime(happened.hour().saturating_mul(HOUR_MS));
-        if self.cluster_version() >= CLUSTER_VERSION_2 && self.last_use(key.as_str()) < Some(at) {
+        if self.follows(Rule::KeyActivity) && self.last_use(key.as_str()) < Some(at) {
             let table = &mut self.key_activity.last_use;
             table.put(key.clone(), Tagged(LastSeen { at }));
         }
@@ -65,7 +65,7 @@ impl TableLayer {
     /// about one log entry a day, however many edges report it.
     #[must_use]
     pub fn needs_many_networks(&self, report: &ManyNetworks) -> bool {
-        self.cluster_version() >= CLUSTER_VERSION_2
+        self.follows(Rule::KeyActivity)
             && self.catalog.key(report.key.as_str()).is_some()
             && !self.had_many_networks(&report.key, MANY_NETWORKS_RENEWAL_MS)
     }

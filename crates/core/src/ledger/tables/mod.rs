@@ -37,6 +37,7 @@ use crate::base::time::LedgerTime;
 use crate::catalog::Catalog;
 use crate::model::catalog::PepperId;
 use crate::protocol::audit::AuditEntry;
+use crate::protocol::rules::Rule;
 use alarms::Alarm;
 use cluster_id::ClusterIdEntry;
 use created::CreationIndexes;
@@ -184,6 +185,12 @@ impl TableLayer {
     #[must_use]
     pub fn cluster_version(&self) -> u32 {
         self.meta.cluster_version
+    }
+
+    /// True if the cluster version in force has this rule.
+    #[must_use]
+    pub fn follows(&self, rule: Rule) -> bool {
+        rule.applies_at(self.meta.cluster_version)
     }
 
     /// The catalog: who may, and how much.

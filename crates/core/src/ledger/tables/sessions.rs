@@ -15,7 +15,7 @@ use crate::planted::planted;
 use crate::protocol::command::{CloseSession, OpenSession, OpenSessionReply, Report, ReportReply};
 use crate::protocol::message::UNACKNOWLEDGED_MAX;
 use crate::protocol::relay::{RelayAnswer, RelayBody, Relayed};
-use crate::protocol::version::CLUSTER_VERSION_3;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -151,7 +151,7 @@ impl TableLayer {
     /// The time at which the usage of a report is booked. An edge's date counts from cluster version
     /// 3 on. It is moved into the time for which a session can be silent, up to the present.
     pub(in crate::ledger) fn booking_time(&self, date: Option<LedgerTime>) -> LedgerTime {
-        let date = date.filter(|_| self.cluster_version() >= CLUSTER_VERSION_3);
+        let date = date.filter(|_| self.follows(Rule::DatedUsage));
         let now = self.meta.time;
         date.map_or(now, |date| date.clamp(self.retention_limit(), now))
     }

@@ -20,7 +20,7 @@ use crate::protocol::admin::Census;
 use crate::protocol::command::Command;
 use crate::protocol::losses::{LOSS_LINES_MAX, LossLine, Losses};
 use crate::protocol::message::{Held, Recall};
-use crate::protocol::version::CLUSTER_VERSION_2;
+use crate::protocol::rules::Rule;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most accounts that one timeout of a sweep examines. A sweep pauses while as many are due.
@@ -107,7 +107,7 @@ impl Issuer {
 
     /// Does the periodic work: schedules sweeps, repeats questions and starts the counts that are due.
     pub(super) fn count_losses(&mut self, now: Mono, ledger: &Ledger) {
-        if ledger.cluster_version() < CLUSTER_VERSION_2 {
+        if !ledger.follows(Rule::Losses) {
             return;
         }
         self.sweep(now, ledger);

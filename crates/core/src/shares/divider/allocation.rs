@@ -173,6 +173,11 @@ impl Allocation {
         self.asks.is_empty() && self.rows.values().all(|row| row.needs_nothing(now))
     }
 
+    /// Until when an edge waits for [its turn](super::turn), which a bare bucket would forget.
+    pub(super) fn turn_until(&self, now: Mono) -> Option<Mono> {
+        self.asks.turn.awaited_until(now)
+    }
+
     /// True for a rate whose level may differ from that of an account which was never seen.
     pub(super) fn is_used_rate(&self) -> bool {
         let is_used = self.served > 0 || self.has_shared || self.full_at > Mono(0);
@@ -485,7 +490,9 @@ impl Allocation {
                 self.aim(now, visit.contacts);
             }
             let comes_back = self.mode.is_undivided() && self.rows.values().any(EdgeShare::holds);
-            let more_comes = comes_back || visit.is_beginning;
+            let is_moving = self.awaits_move(now, visit.contacts);
+            let more_comes = comes_back || is_moving || visit.is_beginning;
+            is_undecided |= is_moving;
             // An edge that takes longer than this is lost, and its units with it.
             is_undecided |= comes_back && now.since_ms(self.recalled_at) < RETRY_MS;
             (seen.answers, next) = self.asks.serve(
@@ -538,6 +545,24 @@ impl Allocation {
             (self.mode, self.divided_at, self.recalled_at) = (recalled, None, now);
             self.tick.hurry(now);
         }
+    }
+
+    /// True if a check that the central bucket cannot serve should wait for a share to move to its edge.
+    ///
+    /// A fast rate is never recalled. When its load moves to another edge, the central bucket is empty
+    /// before that edge has measured its demand, although the units are unused at the first one.
+    fn awaits_move(&mut self, now: Mono, contacts: &EdgeContacts) -> bool {
+        if self.mode != Mode::Shared || now >= self.cheap_until {
+            return false;
+        }
+        let Some(asker) = self.asks.unserved(now, self.bound.whole(), &mut self.own) else {
+            return false;
+        };
+        let may_have = |(boot, row): (&Boot, &EdgeShare)| {
+            *boot != asker && row.holds() && contacts.live(now, *boot).is_some()
+        };
+        self.rows.iter().any(may_have)
+            && (self.rows.get_mut(&asker)).is_some_and(|row| row.note_shortage(now) < RETRY_MS)
     }
 
     /// The sum of all shares that count against the limit.
@@ -736,7 +761,12 @@ impl Allocation {
         let is_moving = self.is_news || self.rows.values().any(EdgeShare::is_moving);
         let moving = is_moving.then(|| self.tick.wait(now, soon));
         let quiet = self.rows.values().map(EdgeShare::quiet_at).min();
-        let next = [asks, moving, quiet.map(|at| at.max(soon))];
+        let next = [
+            asks,
+            moving,
+            quiet.map(|at| at.max(soon)),
+            self.turn_until(now),
+        ];
         if let Some(next) = next.into_iter().flatten().min() {
             return Some(next);
         }

@@ -7,6 +7,7 @@
 
 use super::refunds::Refunds;
 use super::row::EdgeShare;
+use super::turn::Turn;
 use crate::base::ids::{AskNo, Boot, Units};
 use crate::base::time::Mono;
 use crate::model::rate::Bucket;
@@ -43,6 +44,7 @@ pub(super) struct CentralQueue {
     /// In order of arrival.
     waiting: Vec<QueuedAsk>,
     pub(super) refunds: Refunds,
+    pub(super) turn: Turn,
 }
 
 impl CentralQueue {
@@ -127,7 +129,11 @@ impl CentralQueue {
         let mut next = None;
         let mut order = AskOrder::new(std::mem::take(&mut self.waiting), rows);
         while let Some(mut waiting) = order.next(rows) {
-            if ahead == 0 && own.take(now, waiting.cost) {
+            let kept_back = self.turn.kept_from(now, waiting.boot);
+            let needed = ahead.max(kept_back).saturating_add(waiting.cost);
+            let is_next = ahead == 0 && (kept_back == 0 || own.ms_until(now, needed) == Some(0));
+            if is_next && own.take(now, waiting.cost) {
+                self.turn.note_served(waiting.boot);
                 *served = served.saturating_add(1);
                 if let Some(row) = rows.get_mut(&waiting.boot) {
                     row.serve(now, *served);
@@ -138,7 +144,6 @@ impl CentralQueue {
                 continue;
             }
             waiting.lacked = true;
-            let needed = ahead.saturating_add(waiting.cost);
             let wait_ms = waiting
                 .served_at(now, needed, own)
                 .map(|at| at.since_ms(now));
@@ -154,6 +159,10 @@ impl CentralQueue {
                     kept.push(waiting);
                 }
                 _ => {
+                    if let Some(wait_ms) = wait_ms.filter(|ms| *ms > ASK_WAIT_MS) {
+                        let ask = (waiting.boot, waiting.cost);
+                        self.turn.note_refusal(now, ask, wait_ms, *served);
+                    }
                     // A check too large for the central bucket must wait for its edge's share,
                     // which cannot fill faster than the whole rate.
                     let of_whole = || {
@@ -274,6 +283,26 @@ mod tests {
         }
         assert_eq!(refused, 70 * 8 - ACCOUNT_ASKS_MAX);
         assert_eq!(asks.waiting.len(), ACCOUNT_ASKS_MAX);
+    }
+
+    #[test]
+    fn an_edge_that_always_asks_at_the_wrong_moment_gets_its_turn() {
+        let whole = Share {
+            refill: crate::model::rate::Rate::per_hour(3600).unwrap(),
+            cap: 3,
+        };
+        let mut own = Bucket::empty(Mono(0), whole.refill, whole.cap);
+        let (mut asks, mut rows, mut served) = (CentralQueue::default(), BTreeMap::new(), 0);
+        let mut passed = [0, 0];
+        // A unit comes every second. The first edge asks just then, and the other half-way between.
+        for step in 2..82 {
+            let (now, edge) = (Mono(step * 500), step % 2);
+            asks.push(now, Boot(edge), &ask(step));
+            let (answers, _) = asks.serve((now, false), whole, &mut own, &mut rows, &mut served);
+            passed[edge as usize] += answers.iter().filter(|it| it.1.retry_ms.is_none()).count();
+        }
+        assert!(passed[1] >= 8, "{passed:?}");
+        assert_eq!(passed[0] + passed[1], 40, "no unit is lost");
     }
 
     #[test]

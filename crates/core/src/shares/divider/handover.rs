@@ -23,7 +23,7 @@ use crate::model::rate::Bucket;
 use crate::model::share::{least_by_another, most_by_another};
 use crate::planted::planted;
 use crate::protocol::command::{BucketLine, Buckets, Command, SubjectBuckets, SubjectLine};
-use crate::protocol::version::CLUSTER_VERSION_5;
+use crate::protocol::rules::Rule;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The largest size of one command, which holds about 400 rates.
@@ -61,7 +61,7 @@ impl ToHandOver {
         });
         let waiting = self.subjects.iter().map(|part| part.lines.len());
         let fits = waiting.fold(levels.subject_lines(), usize::saturating_add) <= SUBJECT_LINES_MAX;
-        if levels.subject_lines() > 0 && !(fits && ledger.cluster_version() >= CLUSTER_VERSION_5) {
+        if levels.subject_lines() > 0 && !(fits && ledger.follows(Rule::HashedSubjects)) {
             // These subjects get no line, so a bucket without one must start empty.
             (levels.filled_ms, levels.subjects) = (0, BTreeMap::new());
         }

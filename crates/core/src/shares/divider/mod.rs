@@ -43,6 +43,7 @@ mod subjects;
 mod targets;
 mod tick;
 mod timers;
+mod turn;
 
 pub use asks::{ACCOUNT_ASKS_MAX, ASK_WAIT_MS};
 pub use bare::BARE_BUCKET_BYTES;

@@ -5,6 +5,7 @@
 //! use beyond the share. Silence alone never frees anything: [`super::contacts`] decides when that
 //! is safe.
 
+use super::asks::RETRY_MS;
 use crate::base::ids::{ContactNo, Rev, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
@@ -13,6 +14,7 @@ use crate::model::share::{SHARE_IDLE_MS, SUBJECT_IDLE_MS, Share};
 use crate::planted::planted;
 use crate::protocol::estimates::EstimateAsk;
 use crate::protocol::message::{DemandLine, ShareLine};
+use std::ops::Range;
 
 /// An unacknowledged share is sent again after this long.
 const REPEAT_MS: u64 = 500;
@@ -79,6 +81,8 @@ pub(super) struct EdgeShare {
     /// The units that the edge's checks want at once.
     pub(super) batch: Units,
     heard_at: Mono,
+    /// The time in which the central bucket has been too small for the edge's asks.
+    shortage: Option<Range<Mono>>,
     /// The edge's position in the order of service, or 0 if it was never served, and the time.
     served: u64,
     served_at: Mono,
@@ -188,6 +192,15 @@ impl EdgeShare {
     pub(super) fn note_ask(&mut self, now: Mono, cost: Units) {
         self.heard_at = now;
         self.cost = self.cost.max(cost);
+    }
+
+    /// Records that the central bucket cannot serve an ask of the edge, and returns for how many ms
+    /// that has been so. A pause longer than any refusal is cached ends the shortage.
+    pub(super) fn note_shortage(&mut self, now: Mono) -> u64 {
+        let lasts = |it: &Range<Mono>| now.since_ms(it.end) <= RETRY_MS;
+        let since = (self.shortage.take().filter(lasts)).map_or(now, |it| it.start);
+        self.shortage = Some(since..now);
+        now.since_ms(since)
     }
 
     /// Records that the edge was served, at position `place` in the order of service.

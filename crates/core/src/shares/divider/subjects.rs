@@ -17,7 +17,7 @@ use crate::model::account::AccountId;
 use crate::model::share::{Bound, Share};
 use crate::model::subject_memory::{Fullness, SubjectBudgets, SubjectMemory};
 use crate::planted::planted;
-use crate::protocol::version::CLUSTER_VERSION_5;
+use crate::protocol::rules::Rule;
 use std::collections::BTreeSet;
 
 /// What the allocation of a subject counts as in the budget.
@@ -198,10 +198,12 @@ impl Divider {
         };
         let is_rate_in_use = allocation.is_used_rate();
         // A handed-over level is added only to an allocation. And before cluster version 5, a handover
-        // needs the names of the subjects, so they keep their allocations while there is room.
+        // needs the names of the subjects, so they keep their allocations while there is room. So does
+        // a subject at which an edge waits for its turn.
         let must_wait = state.awaits_levels(now, view.ledger, account.slot(), allocation)
             || !allocation.has_started()
-            || (view.ledger.cluster_version() < CLUSTER_VERSION_5
+            || ((!view.ledger.follows(Rule::HashedSubjects)
+                || allocation.turn_until(now).is_some())
                 && self.subjects.has_room_for_shares(account));
         if is_rate_in_use && must_wait {
             return false;

@@ -109,6 +109,7 @@ impl<C: SharerCell> Sharer<C> {
                 let state = self.slots.get_mut(&slot);
                 if let Some(row) = state.and_then(|state| state.rows.get_mut(&account)) {
                     row.ask_queue.note_answer(now, answer);
+                    row.timeouts = 0;
                 }
                 self.end_ask(now, answer.number, &account, end);
             }
@@ -189,7 +190,7 @@ impl<C: SharerCell> Sharer<C> {
             let has_little =
                 |row: &SharedAccount<C>| row.holds(now) || row.ask_queue.was_crowded_out(now, ask);
             if let Some(row) = row.filter(|row| !has_little(row)) {
-                row.note_unserved(now);
+                row.note_timeout(now);
             }
             let end = if is_there && (is_of_permits || answers) && !was_asked {
                 AskEnd::Refused(Refused::all(now))

@@ -31,6 +31,8 @@ const WANTED_MS: u64 = 2000;
 const COSTLY_MS: u64 = 10_000;
 /// After a check could not be served by asking, shares should not be recalled for this long.
 const UNSERVED_MS: u64 = 60_000;
+/// Asking does not work once so many asks in a row have timed out. One or two may be lost packets.
+const TIMEOUTS_MAX: u8 = 3;
 /// How long a shortage is urgent. It lasts until the cell has been measured again.
 const URGENT_MS: u64 = 2 * DIVIDE_MS;
 /// A sudden change in demand for a saturated rate is reported on this many ticks, because shortages
@@ -72,6 +74,8 @@ pub(super) struct SharedAccount<C: SharerCell> {
     urgent_until: Mono,
     /// Until when asking the issuer is considered not to work for this account.
     needs_share_until: Mono,
+    /// The asks that have timed out since the issuer last answered one in time.
+    pub(super) timeouts: u8,
     pub(super) refusals: Refusals,
     told_pressed: bool,
     /// The recent peak of permits wanted at once, and its time.
@@ -107,6 +111,7 @@ impl<C: SharerCell> SharedAccount<C> {
             lacked: 0,
             urgent_until: now,
             needs_share_until: now,
+            timeouts: 0,
             refusals: Refusals::default(),
             told_pressed: false,
             wanted: (0, now),
@@ -195,6 +200,10 @@ impl<C: SharerCell> SharedAccount<C> {
         self.told = 0;
         self.told_at = None;
         self.ask_queue.reset();
+        // That the previous issuer did not answer says nothing about the next one.
+        if std::mem::take(&mut self.timeouts) > 0 {
+            self.needs_share_until = Mono(0);
+        }
     }
 
     /// The share to declare from an earlier epoch, or `None` if there is none or it was answered
@@ -235,9 +244,16 @@ impl<C: SharerCell> SharedAccount<C> {
         !self.has_all(now, cost) && is_due
     }
 
-    /// Records that a check did not wait for the issuer or timed out, because the round trip is too
-    /// slow or there are too many checks.
-    pub(super) fn note_unserved(&mut self, now: Mono) {
+    /// Records that an ask timed out, because the round trip is too slow or there are too many checks.
+    pub(super) fn note_timeout(&mut self, now: Mono) {
+        self.timeouts = self.timeouts.saturating_add(1);
+        if self.timeouts >= TIMEOUTS_MAX {
+            self.note_unserved(now);
+        }
+    }
+
+    /// Records that asking does not work. The issuer then recalls no share of this rate at any edge.
+    fn note_unserved(&mut self, now: Mono) {
         self.needs_share_until = now.plus_ms(UNSERVED_MS);
         if let Some(subject) = &mut self.subject {
             subject.note_busy(now);

@@ -4,6 +4,7 @@ mod calendars;
 mod credit_bound;
 mod items;
 
+use crate::common::commit;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use tollgate_core::base::hex;
@@ -23,9 +24,7 @@ use tollgate_core::model::catalog::{PepperId, SecretMac};
 use tollgate_core::protocol::access::{AccessChange, AccessReply, AdminRole, ResourceKind};
 use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change};
 use tollgate_core::protocol::billing::{BillingChange, Part};
-use tollgate_core::protocol::command::{
-    Command, Entry, OpenSession, Reply, Report, SpentLine, UsageLine,
-};
+use tollgate_core::protocol::command::{Command, OpenSession, Reply, Report, SpentLine, UsageLine};
 use tollgate_core::protocol::credit::NewCredit;
 use tollgate_core::protocol::report_date::ReportDate;
 
@@ -115,11 +114,7 @@ impl Book {
     }
 
     fn tell(&mut self, command: Command) -> Reply {
-        let entry = Entry {
-            time: self.now,
-            commands: vec![command],
-        };
-        let reply = self.ledger.apply(self.ledger.index() + 1, &entry).remove(0);
+        let reply = commit(&mut self.ledger, self.now, command);
         for key in self.ledger.take_dirty() {
             match self.ledger.record(&key) {
                 Some(record) => self.store.insert(key, record),

@@ -1,5 +1,6 @@
 //! A test fixture that wraps a ledger, and helpers that build admin commands.
 
+use crate::common::restored;
 use std::sync::Arc;
 use tollgate_core::base::ids::{Incarnation, Revision};
 use tollgate_core::base::time::LedgerTime;
@@ -132,10 +133,7 @@ impl Book {
     }
 
     pub(crate) fn restored(&self) -> Ledger {
-        // Back to front: nothing may depend on the order of records.
-        let mut records: Vec<_> = self.ledger.records().collect();
-        records.reverse();
-        Ledger::restore(records).unwrap()
+        restored(&self.ledger)
     }
 }
 

@@ -3,8 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod cluster;
-mod cluster_properties;
 mod issuer_bounds;
 mod issuer_prefetch;
 mod issuer_rest;

@@ -6,6 +6,7 @@ mod lengths;
 mod switch;
 mod zones;
 
+use crate::common::{administer, commit};
 use tollgate_core::base::ids::{Boot, Epoch, Incarnation, NodeId, Nonce, Seq, SessionId, Units};
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::catalog::file::CatalogFile;
@@ -15,7 +16,7 @@ use tollgate_core::ledger::{Alarm, Ledger};
 use tollgate_core::model::account::{AccountId, Name};
 use tollgate_core::model::calendar::GRACE_MS;
 use tollgate_core::model::catalog::{PepperId, SecretMac};
-use tollgate_core::protocol::admin::{AdminCommand, AdminReply, Change, Item};
+use tollgate_core::protocol::admin::{AdminReply, Change, Item};
 use tollgate_core::protocol::command::{
     Assign, AssignReply, Command, Entry, LineOutcome, OpenNode, OpenNodeReply, OpenSession,
     OpenSessionReply, Position, PositionLine, PositionOutcome, Reply, Report, ReportReply,
@@ -99,17 +100,7 @@ impl Book {
     }
 
     fn change(&mut self, change: Change) -> AdminReply {
-        let command = AdminCommand {
-            principal: Name::new("ann").unwrap(),
-            idempotency_key: None,
-            base_revision: None,
-            reason: "a test".into(),
-            change,
-        };
-        match self.apply(Command::Admin(Box::new(command))) {
-            Reply::Admin(reply) => *reply,
-            other => panic!("{other:?}"),
-        }
+        administer(("ann", None), change, |it| self.apply(it))
     }
 
     /// The slot begins another epoch.
@@ -123,12 +114,7 @@ impl Book {
     }
 
     fn apply(&mut self, command: Command) -> Reply {
-        let entry = Entry {
-            time: LedgerTime(self.time),
-            commands: vec![command],
-        };
-        let index = self.ledger.index() + 1;
-        self.ledger.apply(index, &entry).remove(0)
+        commit(&mut self.ledger, LedgerTime(self.time), command)
     }
 
     /// Acquires up to a total; answers what stands, `None` where there is no limit now.

@@ -57,7 +57,8 @@ pub(super) struct Links {
     /// The highest cluster version that a node has named, or 0 if none has.
     version: u32,
     /// What the journal says about the cluster, and whether that has yet to be written.
-    saved: (Option<KnownCluster>, bool),
+    saved: Option<KnownCluster>,
+    is_unsaved: bool,
     /// When the edge last connected to a node after having no connection.
     reached_at: Mono,
     /// A connection to the next cluster, which waits until the running checks have ended.
@@ -87,7 +88,8 @@ impl Links {
             version: 0,
             follows_new_cluster: config.follow_new_cluster,
             revoked: saved.iter().flat_map(|it| it.revoked.clone()).collect(),
-            saved: (saved, false),
+            saved,
+            is_unsaved: false,
             reached_at: Mono(0),
             successor: None,
             issuers: Vec::new(),
@@ -111,8 +113,8 @@ impl Links {
 
     /// The cluster's id and members, if they must be written to the journal.
     pub(super) fn poll_unsaved(&mut self) -> Option<Advisory<KnownCluster>> {
-        let is_unsaved = std::mem::take(&mut self.saved.1);
-        is_unsaved.then(|| self.saved.0.clone().map(Advisory))?
+        let is_unsaved = std::mem::take(&mut self.is_unsaved);
+        is_unsaved.then(|| self.saved.clone().map(Advisory))?
     }
 
     /// Queues a message. Returns `false` if the node is not connected.
@@ -375,9 +377,9 @@ impl Links {
             empty: identity.empty,
             revoked: self.revoked.clone(),
         });
-        let is_allowed = |known: &KnownCluster| known.id.is_some() || self.saved.0.is_some();
-        if known.as_ref().is_some_and(is_allowed) && known != self.saved.0 {
-            self.saved = (known, true);
+        let is_allowed = |known: &KnownCluster| known.id.is_some() || self.saved.is_some();
+        if known.as_ref().is_some_and(is_allowed) && known != self.saved {
+            (self.saved, self.is_unsaved) = (known, true);
         }
     }
 

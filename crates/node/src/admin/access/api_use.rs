@@ -8,7 +8,7 @@ use std::time::Duration;
 use tollgate_core::protocol::access::AccessChange;
 use tollgate_core::protocol::admin::AdminCommand;
 use tollgate_core::protocol::command::Command;
-use tollgate_core::protocol::version::CLUSTER_VERSION_3;
+use tollgate_core::protocol::rules::Rule;
 use tollgate_wire::identity::PeerIdentity;
 
 /// How old the recorded use of a caller may be before it is recorded again.
@@ -35,7 +35,7 @@ pub(super) fn note(state: &Arc<AdminState>, caller: &Caller) {
     let is_due = {
         let ledger = state.ledger.read();
         let known = ledger.api_use(caller.name(), caller_role);
-        ledger.cluster_version() >= CLUSTER_VERSION_3
+        ledger.follows(Rule::ApiUse)
             && known.is_none_or(|known| ledger.time().since_ms(known.last) >= RESOLUTION_MS)
     };
     if !is_due || !state.recording.callers().insert(caller.peer.clone()) {

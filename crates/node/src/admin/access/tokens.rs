@@ -25,7 +25,7 @@ use tollgate_core::ledger::admin::access::Token;
 use tollgate_core::model::account::Name;
 use tollgate_core::protocol::access::{AccessChange, AccessReply, AdminRole, NewToken};
 use tollgate_core::protocol::admin::AdminReply;
-use tollgate_core::protocol::version::CLUSTER_VERSION_4;
+use tollgate_core::protocol::rules::Rule;
 use utoipa::IntoParams;
 
 /// Show who the caller is
@@ -109,7 +109,7 @@ pub(super) async fn create(
         secret: &secret,
     };
     let credential = parts.compose();
-    let has_serials = state.ledger.read().cluster_version() >= CLUSTER_VERSION_4;
+    let has_serials = state.ledger.read().follows(Rule::TokenSerials);
     let change = AccessChange::CreateToken(NewToken {
         certificate: connection.serial.clone().filter(|_| has_serials),
         holder: request

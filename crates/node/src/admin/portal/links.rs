@@ -20,7 +20,7 @@ use tollgate_api::support::{
 use tollgate_core::base::hex;
 use tollgate_core::protocol::access::AccessChange;
 use tollgate_core::protocol::portal::{PortalArea, PortalChange, PortalGrant};
-use tollgate_core::protocol::version::CLUSTER_VERSION_5;
+use tollgate_core::protocol::rules::Rule;
 
 /// Create a link to the customer portal
 ///
@@ -88,7 +88,7 @@ pub(super) async fn create(
     )?;
     let (token, link) = new_token(&id)?;
     let lifetime_ms = settings.link_lifetime.as_secs() * 1000;
-    let has_serials = state.ledger.read().cluster_version() >= CLUSTER_VERSION_5;
+    let has_serials = state.ledger.read().follows(Rule::PortalCreators);
     let mut command = about.command(
         AccessChange::Portal(
             id,

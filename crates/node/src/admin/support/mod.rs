@@ -14,7 +14,7 @@ use super::routes::Routes;
 use tollgate_core::catalog::Catalog;
 use tollgate_core::model::catalog::License;
 use tollgate_core::protocol::inquiry::{Finding, Inquiry, NamedCaller};
-use tollgate_core::protocol::version::CLUSTER_VERSION_4;
+use tollgate_core::protocol::rules::Rule;
 use utoipa_axum::routes;
 
 /// The routes of this module, all of which only read.
@@ -49,8 +49,8 @@ async fn license_of(state: &AdminState, caller: &NamedCaller) -> Result<License,
 /// that cannot find a key by its id.
 async fn ask_an_edge(state: &AdminState, inquiry: &Inquiry) -> Option<Finding> {
     let service = state.serving.borrow().clone()?;
-    if state.ledger.read().cluster_version() < CLUSTER_VERSION_4 {
+    if !state.ledger.read().follows(Rule::Inquiries) {
         return None;
     }
-    service.ask_any_edge(inquiry).await
+    service.directory.ask_any_edge(inquiry).await
 }

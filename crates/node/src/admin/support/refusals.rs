@@ -47,6 +47,7 @@ pub(in crate::admin) async fn gather(
         }
     };
     let edges = service
+        .directory
         .ask_all_edges(&Inquiry::Refusals(license), take)
         .await;
     Ok(Refusals {

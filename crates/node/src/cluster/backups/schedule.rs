@@ -18,7 +18,7 @@ use std::io::{self, Seek};
 use std::os::unix::fs::DirBuilderExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
-use tollgate_core::protocol::version::CLUSTER_VERSION_2;
+use tollgate_core::protocol::rules::Rule;
 use tollgate_http::metrics::MetricsPage;
 
 /// A node lists the target, and repeats a failed backup, after a tenth of `every` within these bounds.
@@ -140,7 +140,7 @@ impl BackupSchedule {
         }
         let ledger = ledger.read();
         // A new cluster raises its version before it names its pepper.
-        let is_old = ledger.cluster_version() < CLUSTER_VERSION_2 && ledger.pepper().is_some();
+        let is_old = !ledger.follows(Rule::ClusterId) && ledger.pepper().is_some();
         if is_old && !self.seen().is_failing {
             self.note(Err(
                 "the cluster has no id: run `tollgate cluster upgrade`".into()

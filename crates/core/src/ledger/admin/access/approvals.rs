@@ -15,7 +15,7 @@ use crate::protocol::access::{AccessReply, AdminRole, ResourceKinds};
 use crate::protocol::admin::{AdminCommand, AdminReply, Change, items_hash};
 use crate::protocol::audit::Action;
 use crate::protocol::billing::BillingChange;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde_json::{Value, json};
 
 /// Stores a change as a request if it needs approval. Returns `None` if it may be executed now.
@@ -106,7 +106,7 @@ fn is_new_amount(ledger: &AdminLayer, command: &AdminCommand) -> bool {
         Change::Billing(change) => matches!(change.0, BillingChange::Correct { .. }),
         _ => false,
     };
-    adds_up && command.idempotency_key.is_some() && ledger.cluster_version() >= CLUSTER_VERSION_4
+    adds_up && command.idempotency_key.is_some() && ledger.follows(Rule::PersonalIdempotency)
 }
 
 fn pending(request: &ChangeRequest) -> AdminReply {

@@ -14,7 +14,7 @@ use crate::model::calendar::StatedCalendar;
 use crate::protocol::access::{ResourceKind as Kind, ResourceKinds};
 use crate::protocol::admin::{Change, Item};
 use crate::protocol::item::ItemView;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 
 /// Every kind that a catalog file can change.
 const CATALOG_KINDS: [Kind; 7] = [
@@ -30,9 +30,7 @@ const CATALOG_KINDS: [Kind; 7] = [
 /// The kinds that a change could affect. If none is protected, its diff need not be computed.
 pub(super) fn possible(ledger: &AdminLayer, change: &Change) -> ResourceKinds {
     match change {
-        Change::Apply { .. } if ledger.cluster_version() >= CLUSTER_VERSION_4 => {
-            CATALOG_KINDS.into()
-        }
+        Change::Apply { .. } if ledger.follows(Rule::ApprovalByEffect) => CATALOG_KINDS.into(),
         _ => kinds::of_change(change),
     }
 }
@@ -52,7 +50,7 @@ impl AdminLayer {
     #[must_use]
     pub fn effects_beyond_diff(&self, items: &[Item]) -> ResourceKinds {
         let mut affected = ResourceKinds::new();
-        if self.cluster_version() < CLUSTER_VERSION_4 {
+        if !self.follows(Rule::ApprovalByEffect) {
             return affected;
         }
         if self.would_change_seats(items) {

@@ -16,7 +16,7 @@ use crate::protocol::access::{AccessReply, ResourceKind};
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::audit::Action;
 use crate::protocol::portal::{PortalArea, PortalChange, PortalGrant, PortalSecret};
-use crate::protocol::version::CLUSTER_VERSION_5;
+use crate::protocol::rules::Rule;
 use serde_json::json;
 
 /// How long a session lasts after its link was used.
@@ -39,8 +39,7 @@ impl AdminLayer {
         let AccessRecord::Portal(session) = self.access.get(&AccessKey::Portal(id.clone()))? else {
             return None;
         };
-        let has_expired =
-            |it: &Token| self.cluster_version() >= CLUSTER_VERSION_5 && now >= it.expires;
+        let has_expired = |it: &Token| self.follows(Rule::PortalCreators) && now >= it.expires;
         let creator_has_ended = match self.token_of(&session.creator) {
             Some(token) => token.revoked.is_some() || has_expired(token),
             None => (session.certificate.as_ref()).is_some_and(|it| self.revocation(it).is_some()),
@@ -267,7 +266,7 @@ fn today(ledger: &AdminLayer, customer: &Name) -> (AccessKey, PortalDay) {
 }
 
 fn count_today(ledger: &mut AdminLayer, customer: &Name, count: fn(&mut PortalDay) -> &mut u32) {
-    if ledger.cluster_version() < CLUSTER_VERSION_5 {
+    if !ledger.follows(Rule::PortalBounds) {
         return;
     }
     let (key, mut day) = today(ledger, customer);

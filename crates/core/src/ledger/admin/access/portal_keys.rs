@@ -11,7 +11,7 @@ use crate::model::labels::LabelOwner;
 use crate::protocol::admin::{AdminCommand, AdminReply, Item};
 use crate::protocol::portal::PortalGrant;
 use crate::protocol::resources::{LabelChange, ResourceItem};
-use crate::protocol::version::CLUSTER_VERSION_5;
+use crate::protocol::rules::Rule;
 
 /// The portal creates no key for a customer that has had this many, because revoked keys are kept.
 const KEYS_EVER_MAX: usize = 2000;
@@ -37,7 +37,7 @@ impl AdminLayer {
             .limits
             .iter();
         let has_quota = limits.any(|it| it.per == Per::Key && it.allowance.quota().is_some());
-        if !has_quota || self.cluster_version() < CLUSTER_VERSION_5 {
+        if !has_quota || !self.follows(Rule::PortalBounds) {
             return None;
         }
         let is_like_a_new_one = |key: &&Key| {
@@ -120,8 +120,8 @@ fn require_not_barred(ledger: &AdminLayer, license: &Name) -> Result<(), AdminRe
 /// Revoked keys count too, because the customer can revoke them.
 fn require_unrestricted(ledger: &AdminLayer, license: &Name) -> Result<(), AdminReply> {
     // An OAuth client or a signing key says nothing about what a key with a secret may do.
-    let is_version_5 = ledger.cluster_version() >= CLUSTER_VERSION_5;
-    let is_counted = |key: &&Key| !(is_version_5 && ledger.is_declared(&key.id));
+    let skips_declared = ledger.follows(Rule::PortalBounds);
+    let is_counted = |key: &&Key| !(skips_declared && ledger.is_declared(&key.id));
     let keys = || {
         ledger
             .catalog

@@ -20,7 +20,7 @@ use crate::model::terms::KeyTerms;
 use crate::protocol::admin::{AdminCommand, AdminReply, Item};
 use crate::protocol::audit::Action;
 use crate::protocol::resources::Guard;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -47,7 +47,7 @@ pub(super) fn apply(ledger: &mut AdminLayer, command: &AdminCommand, items: &[It
             return AdminReply::Conflict { expected, current };
         }
     };
-    let windows_may_change = ledger.cluster_version() >= CLUSTER_VERSION_4 && !ledger.has_usage();
+    let windows_may_change = ledger.follows(Rule::CalendarChanges) && !ledger.has_usage();
     match validate::validate(catalog, items, ledger.time(), windows_may_change) {
         Ok(()) => {
             let items = ledger.with_zone_history(items);

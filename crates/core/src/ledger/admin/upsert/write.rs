@@ -24,7 +24,7 @@ use crate::protocol::admin::{AdminCommand, AdminReply, Item};
 use crate::protocol::audit::Action;
 use crate::protocol::item::{ItemView, KeyView, LicenseView, PlanView};
 use crate::protocol::resources::{LabelChange, ResourceItem};
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -210,7 +210,7 @@ impl<'a> CatalogWriter<'a> {
 
     /// When a new calendar last began new windows at once. That happens only below cluster version 4.
     fn restarted(&self, last: Changed, before: &Calendar, now: &Calendar) -> Changed {
-        if self.ledger.cluster_version() >= CLUSTER_VERSION_4 {
+        if self.ledger.follows(Rule::CalendarChanges) {
             return last;
         }
         last.after(before, now, self.ledger.time())
@@ -334,7 +334,7 @@ impl<'a> CatalogWriter<'a> {
         let now = self.time;
         let is_past_due = license.status == LicenseStatus::PastDue;
         let was_in_use = old.is_some_and(|old| !is_stopped(old.status));
-        let stops_now = was_in_use && self.ledger.cluster_version() >= CLUSTER_VERSION_4;
+        let stops_now = was_in_use && self.ledger.follows(Rule::CatalogHistory);
         let stopped_at = stops_now.then_some(now).or(old_record.stopped_at);
         let record = LicenseRecord {
             terms: terms.clone(),

@@ -134,7 +134,7 @@ pub(super) fn validate(
         }
     }
     validator.schedules(items, now);
-    if catalog.is_version_2() {
+    if catalog.has_licensing() {
         validator.licensing_model(items);
     }
     // No log of cluster version 1 has these items, but a dry run can be given them.
@@ -253,15 +253,15 @@ impl<'a> Validator<'a> {
 
     fn plan(&mut self, id: &Name, limits: &[Limit]) {
         let field = format!("plan[{id}].limit");
-        let is_version_2 = self.catalog.is_version_2();
-        if is_version_2 && limits.len() > PLAN_LIMITS_MAX {
+        let has_licensing = self.catalog.has_licensing();
+        if has_licensing && limits.len() > PLAN_LIMITS_MAX {
             self.problems.add(Problem::new(
                 &field,
                 format!("{} limits", limits.len()),
                 format!("at most {PLAN_LIMITS_MAX}"),
                 "remove a limit, and note that each throttle_rate counts as one",
             ));
-        } else if !is_version_2 && (limits.is_empty() || limits.len() > LIMITS_PER_PLAN_MAX) {
+        } else if !has_licensing && (limits.is_empty() || limits.len() > LIMITS_PER_PLAN_MAX) {
             self.problems.add(Problem::new(
                 &field,
                 format!("{} limits", limits.len()),
@@ -281,7 +281,7 @@ impl<'a> Validator<'a> {
                 ));
             }
             self.allowance(&field, limit.allowance);
-            if !is_version_2 && limit.per == Per::Ip && limit.allowance.quota().is_some() {
+            if !has_licensing && limit.per == Per::Ip && limit.allowance.quota().is_some() {
                 self.problems
                     .add(no_quota_per_address(format!("{field}.per")));
             }
@@ -325,7 +325,7 @@ impl<'a> Validator<'a> {
     fn allowance(&mut self, field: &str, allowance: Allowance) {
         let (word, found, least, most) = match allowance {
             Allowance::Quota(quota) => ("quota", quota.units, 0, QUOTA_MAX),
-            Allowance::Rate(pace) if self.catalog.is_version_2() => {
+            Allowance::Rate(pace) if self.catalog.has_licensing() => {
                 ("burst", pace.burst, 1, HIGH_BURST_MAX)
             }
             Allowance::Rate(pace) => ("burst", pace.burst, 1, BURST_MAX),
@@ -365,7 +365,7 @@ impl<'a> Validator<'a> {
     fn plan_exists(&mut self, field: &str, plan: &Name, version: Option<u32>) {
         let newest = self.catalog.newest_plan(plan.as_str());
         if !self.plans.contains_key(plan) && newest.is_none() {
-            if self.catalog.is_version_2() {
+            if self.catalog.has_licensing() {
                 let known = self.catalog.newest_plans().map(|plan| &plan.id);
                 let known: Vec<_> = known
                     .chain(self.plans.keys().copied())
@@ -507,7 +507,7 @@ impl<'a> Validator<'a> {
     }
 
     fn fixed(&mut self, field: String, found: &dyn Display, known: &dyn Display, kind: &str) {
-        if self.catalog.is_version_2() {
+        if self.catalog.has_licensing() {
             let kind = kind.replace("licence", "license");
             let expected = format!("{known}, as when the {kind} was created");
             let help = format!(

@@ -6,7 +6,7 @@ use crate::ledger::tables::events::EventKind;
 use crate::model::account::Name;
 use crate::model::catalog::License;
 use crate::model::schedule::Schedule;
-use crate::protocol::version::CLUSTER_VERSION_4;
+use crate::protocol::rules::Rule;
 
 impl CatalogWriter<'_> {
     /// The schedule that a license has after the change. If it is for the period's end, it gets its time
@@ -52,7 +52,7 @@ impl CatalogWriter<'_> {
     }
 
     pub(super) fn record_plan_change(&mut self, old: &License, new: &License) {
-        if self.ledger.cluster_version() < CLUSTER_VERSION_4 {
+        if !self.ledger.follows(Rule::LaterEvents) {
             return;
         }
         self.ledger.record_event(EventKind::PlanChanged {
