@@ -226,8 +226,14 @@ impl World {
         if self.edges[number].process.is_none() {
             return;
         }
+        let is_lost =
+            self.edges[number].keeps_journal && self.random.disk.chance(JOURNAL_LOST_PER_MILLE);
+        self.crash_running_edge(number, is_lost);
+    }
+
+    /// `is_lost` says whether its journal is lost too.
+    pub(super) fn crash_running_edge(&mut self, number: usize, is_lost: bool) {
         let keeps_journal = self.edges[number].keeps_journal;
-        let is_lost = keeps_journal && self.random.disk.chance(JOURNAL_LOST_PER_MILLE);
         self.story.tell(self.now, || {
             format!(
                 "* e{number} crashes{}",

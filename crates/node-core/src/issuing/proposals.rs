@@ -5,7 +5,7 @@
 //! commands that hand rate buckets to the next issuer are different, because nothing repeats them.
 
 use crate::output::{Awaiting, Outbox, Retry};
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use tollgate_core::base::ids::{Epoch, Units};
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::command::{Command, Position, PositionLine};
@@ -33,7 +33,7 @@ fn key(epoch: Epoch, line: &PositionLine) -> Line {
 pub(super) struct Positions {
     in_flight: usize,
     // HASH ORDER: it is never iterated.
-    lines: HashSet<Line>,
+    lines: std::collections::HashSet<Line>,
     /// Once the node stops, nothing repeats a command, so those without room wait here.
     last: Option<VecDeque<Command>>,
 }

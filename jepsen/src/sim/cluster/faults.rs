@@ -201,7 +201,9 @@ impl Cluster {
     /// Kills an edge, and runs until its next process has a session.
     pub fn replace_edge(&mut self, edge: usize, keeps_journal: bool) {
         self.world.edges[edge].keeps_journal = keeps_journal;
-        self.kill_edge(edge);
+        if self.world.edges[edge].process.is_some() {
+            self.world.crash_running_edge(edge, false);
+        }
         self.world.start_edge(edge);
         self.run_until(|world| world.edges[edge].seen.session.is_some());
     }
