@@ -20,7 +20,11 @@ fn every_planted_fault_is_caught() {
 #[test]
 fn a_failing_seed_shrinks_to_a_few_checks_that_break_the_same_promise() {
     assert!(planted::choose(Some("assign_without_compare_and_set")));
-    let failing = (1..500).find_map(|seed| Some((seed, run(seed, 0).broken?.check)));
+    // A run that fails after a handful of checks has little to shrink.
+    let mut long = (1..500)
+        .map(|seed| run(seed, 0))
+        .filter(|run| run.checks >= 200);
+    let failing = long.find_map(|run| Some((run.seed, run.broken?.check)));
     let (seed, check) = failing.unwrap();
     let small = shrink(seed, 0).unwrap();
     planted::choose(None);

@@ -101,7 +101,7 @@ pub(super) struct Connection {
     pub(super) queues: LeaseQueues,
     /// When the last report was answered.
     pub(super) answered_at: Option<Mono>,
-    /// When the last message was handled.
+    /// When the last keepalive was handled.
     pub(super) heard_at: Mono,
     inboxes: [Inbox; 3],
 }
@@ -170,7 +170,6 @@ impl Connection {
                     (Stream::Report, Some(bound)) => self.handle_report(cx, bound, message)?,
                     (_, None) => unreachable!("these messages wait for a boot"),
                 }
-                self.heard_at = cx.now;
             }
         }
         Ok(())

@@ -157,11 +157,12 @@ impl Connection {
         }
     }
 
-    fn keep_alive(&self, cx: &mut Context<'_>, boot: Boot, sent_mark: u64) {
+    fn keep_alive(&mut self, cx: &mut Context<'_>, boot: Boot, sent_mark: u64) {
         let (view, mut received) = (cx.view, cx.now);
         planted!(clock_read_before_the_frame, {
             received = self.heard_at;
         });
+        self.heard_at = cx.now;
         let answer = NodeMessage::Keepalive {
             sent_mark,
             contact: self.id.0,

@@ -203,7 +203,7 @@ fn customers_whom_only_shares_serve_get_most_of_their_rates() {
     let rows = [
         (traffic(60_000, 1000, &[Random(24_000, 500); 3]), 55.0),
         (traffic(60_000, 1000, &[Moving(700); 3]), 97.0),
-        (traffic(60_000, 1000, &[InTurn(800, 1000); 3]), 42.0),
+        (traffic(60_000, 1000, &[InTurn(800, 1000); 3]), 85.0),
         (traffic(60, 10, &[Random(10, 1); 3]).hurried(), 83.0),
         (traffic(6000, 100, &[InTurn(25, 500); 3]).hurried(), 98.0),
         (traffic(1800, 30, &[Moving(21); 3]).hurried(), 77.0),
