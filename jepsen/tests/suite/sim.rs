@@ -14,7 +14,7 @@ fn the_same_seed_gives_the_same_trace() {
 
 /// Seeds that once found a fault in the product. What earlier models found is in the core's
 /// `found_by_simulation`.
-const FOUND: [u64; 17] = [
+const FOUND: [u64; 18] = [
     // A check that was short of two quotas tried again without end if only the later one was refused.
     3, 8, 19, 31,
     // A check tried again past its deadline while the published status said that the edge was ready.
@@ -29,6 +29,8 @@ const FOUND: [u64; 17] = [
     89, 159,
     // A distant edge always asked at the wrong moment, and another got every unit of a slow rate.
     627, 813,
+    // An edge that was resuming its session took a late answer with a new one, and lost a report.
+    1345,
 ];
 
 #[test]

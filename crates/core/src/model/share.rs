@@ -33,6 +33,18 @@ pub fn patience_ms(nearby_ms: u64, round_trip_ms: u64) -> u64 {
     nearby_ms.max(round_trip_ms.min(ROUND_TRIP_MS_MAX).saturating_mul(3))
 }
 
+/// How many times more asks an edge needs in flight over a link with this round trip, to make as many
+/// in a second as a nearby one.
+#[must_use]
+pub const fn distance_factor(round_trip_ms: u64) -> usize {
+    const NEARBY_MS: u64 = 40;
+    match round_trip_ms {
+        ..=NEARBY_MS => 1,
+        ROUND_TRIP_MS_MAX.. => (ROUND_TRIP_MS_MAX / NEARBY_MS) as usize,
+        _ => round_trip_ms.div_ceil(NEARBY_MS) as usize,
+    }
+}
+
 /// The interval at which demand is measured. While checks are waiting, demand is also reported and
 /// limits are divided at this interval.
 pub const DIVIDE_MS: u64 = 250;

@@ -42,7 +42,8 @@ pub const UNACKNOWLEDGED_MAX: usize = 8;
 /// lose. Both the issuer's grants and the edge's requests keep to it.
 pub const HELD_PART: Units = 20;
 
-/// The most asks that one edge may have in flight for one account.
+/// The most asks that a nearby edge has in flight for one account. A distant one has
+/// [so many times](crate::model::share::distance_factor) more.
 pub const ASKS_MAX: usize = 8;
 
 /// The first frame in each direction. A mismatch closes the connection with an error that names

@@ -354,7 +354,7 @@ impl Driver {
             NodeMessage::Standing(standing) => {
                 self.rates.handle_standing(now, from, &standing);
                 self.distance
-                    .note(&self.cache, self.rates.sharer().round_trip_ms());
+                    .note(now, &self.cache, self.rates.sharer().round_trip_ms());
             }
             NodeMessage::Shares(shares) => self.rates.handle_shares(now, from, &shares),
             NodeMessage::NoRoom(no_room) => {

@@ -254,6 +254,8 @@ impl OwnSession {
                     self.carry_usage_over(last_seq, reports);
                 }
             }
+            // This is a late answer to an earlier request. Taking it would abandon the usage of the wanted session.
+            OpenSessionReply::Opened { session, .. } if wanted.is_some_and(|it| it != session) => {}
             OpenSessionReply::Opened { session, boot, last_seq } => {
                 let resumed = wanted == Some(session);
                 if !resumed && last_seq > Seq(0) {

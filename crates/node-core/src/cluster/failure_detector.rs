@@ -66,9 +66,6 @@ pub struct FailureDetector {
     lacking: BTreeMap<NodeId, (u64, Mono)>,
 }
 
-/// The name under which [`FailureDetector`] was released.
-pub type Presence = FailureDetector;
-
 impl FailureDetector {
     /// A leadership that begins now.
     #[must_use]

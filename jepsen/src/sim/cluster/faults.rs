@@ -154,6 +154,11 @@ impl Cluster {
         self.world.network.profile.delay_ms = (ms, ms);
     }
 
+    /// Adds so many ms to every message between an edge and a node from now on.
+    pub fn set_edge_distance(&mut self, ms: u64) {
+        self.world.network.distances_ms.fill(ms);
+    }
+
     /// Duplicates so many messages in a thousand from now on.
     pub fn duplicate_messages(&mut self, per_mille: u64) {
         self.world.network.profile.duplication = per_mille;

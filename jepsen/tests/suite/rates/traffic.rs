@@ -63,6 +63,8 @@ struct Traffic {
     call: Call,
     /// For how long the results are counted.
     seconds: u64,
+    /// The time that each message takes, if that is not a few ms.
+    one_way_ms: Option<u64>,
 }
 
 /// One account for twenty minutes.
@@ -75,6 +77,7 @@ fn traffic(per_minute: u64, burst: u64, loads: &[Load]) -> Traffic {
         loads: loads.to_vec(),
         call: Call::PLAIN,
         seconds: 1200,
+        one_way_ms: None,
     }
 }
 
@@ -86,6 +89,11 @@ impl Traffic {
 
     fn costing(mut self, cost: u64) -> Self {
         self.call.cost = cost;
+        self
+    }
+
+    fn away(mut self, round_trip_ms: u64) -> Self {
+        self.one_way_ms = Some(round_trip_ms / 2);
         self
     }
 
@@ -109,6 +117,11 @@ impl Traffic {
     fn run(&self) -> (f64, Vec<Tally>) {
         let (per_hour, burst) = (self.per_minute * 60, self.burst);
         let mut cluster = Cluster::for_shares(self.seed, self.loads.len());
+        if let Some(ms) = self.one_way_ms {
+            cluster.set_edge_distance(ms);
+            // An edge believes the shortest of its last four round trips.
+            cluster.run_for(5000);
+        }
         cluster.set_limit(match self.accounts {
             1 => Limit::Rate(per_hour, burst),
             _ => Limit::RatePerUser(per_hour, burst),
@@ -193,6 +206,19 @@ fn customers_who_keep_to_their_rates_are_served() {
         traffic(1800, 30, &[Moving(21); 3]),
     ];
     assert_all(rows, |traffic| traffic.run().0 >= 99.5);
+}
+
+#[test]
+fn load_that_moves_between_distant_edges_is_served() {
+    let moving = |rate, load, ms| traffic(rate * 60, rate, &[Moving(load); 3]).away(ms);
+    let rows = [
+        (moving(10, 7, 500).of(1, 120), 99.0),
+        (moving(50, 35, 350).of(1, 60), 99.0),
+        (moving(200, 140, 80).of(1, 30), 99.0),
+        // This is what was reached, and not a goal.
+        (moving(200, 140, 350).of(1, 30), 95.0),
+    ];
+    assert_all(rows, |(traffic, least)| traffic.run().0 >= least);
 }
 
 /// Nothing is recalled for these, so checks are refused while units lie elsewhere. The bounds are what

@@ -11,7 +11,7 @@ use super::turn::Turn;
 use crate::base::ids::{AskNo, Boot, Units};
 use crate::base::time::Mono;
 use crate::model::rate::Bucket;
-use crate::model::share::{ASK_TTL_MS, Share};
+use crate::model::share::{ASK_TTL_MS, Share, distance_factor};
 use crate::protocol::message::{ASKS_MAX, Ask, AskAnswer};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// scans them all, and an edge that was served asks again soon, so further checks wait at their
 /// edges.
 pub const ACCOUNT_ASKS_MAX: usize = 512;
+/// The most of one edge, which is what the most distant one has in flight.
+const EDGE_ASKS_MAX: usize = ASKS_MAX * distance_factor(u64::MAX);
 
 /// The longest that a check waits, at its edge and here together. The rest of the edge's timeout is
 /// left for the round trip.
@@ -62,7 +64,7 @@ impl CentralQueue {
         if self.waiting.iter().any(|w| theirs(w) && w.number == number) {
             return None;
         }
-        if self.waiting.iter().filter(|w| theirs(w)).count() >= ASKS_MAX
+        if self.waiting.iter().filter(|w| theirs(w)).count() >= EDGE_ASKS_MAX
             && let Some(at) = self.waiting.iter().position(theirs)
         {
             self.waiting.remove(at);

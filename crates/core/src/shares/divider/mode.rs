@@ -36,7 +36,7 @@ const ROOMY_BATCHES: u64 = 8;
 pub(super) const SATURATED_PER_HOUR_MIN: u64 = 3600;
 
 /// Shares are recalled only for rates of up to this many checks per hour (200 per second). Every
-/// check is then a round trip, and an edge has at most [`crate::protocol::message::ASKS_MAX`] in flight.
+/// check is then a round trip, and an edge makes at most [`crate::protocol::message::ASKS_MAX`] in 40 ms.
 const RECALLED_PER_HOUR_MAX: u64 = 720_000;
 /// A recall lasts as long as the rate takes to allow this many checks, because each recalled share
 /// loses its fraction of a unit. The next two constants bound that duration.

@@ -13,7 +13,7 @@ use crate::protocol::message::ASKS_MAX;
 use std::collections::VecDeque;
 
 /// The number of grants remembered per account, at 32 bytes each. The oldest is dropped first. Two
-/// edges can have this many asks in flight.
+/// nearby edges can have this many asks in flight.
 const KEPT_MAX: usize = 2 * ASKS_MAX;
 /// The same for all quiet subjects of a rate together, and for how long those grants are remembered.
 const ABSORBED_MAX: usize = 4096;

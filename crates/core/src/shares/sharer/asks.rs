@@ -11,7 +11,7 @@
 use crate::base::ids::{AskNo, Rev, Slot, Units};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
-use crate::model::share::{ASK_TTL_MS, patience_ms};
+use crate::model::share::{ASK_TTL_MS, distance_factor, patience_ms};
 use crate::planted::planted;
 use crate::protocol::message::{ASKS_MAX, AskAnswer};
 use std::collections::BTreeMap;
@@ -182,6 +182,8 @@ pub(super) struct AskQueue {
     asked: Vec<(AskNo, bool)>,
     /// The current limit on asks in flight.
     most: usize,
+    /// What that limit is while asks succeed.
+    widest: usize,
     /// The queued checks, with their costs and the same flag.
     behind: Vec<(AskNo, Units, bool)>,
     /// The last refusal.
@@ -190,6 +192,8 @@ pub(super) struct AskQueue {
     answered_at: Option<Mono>,
     /// When the issuer last had too few units for an ask.
     lacked_at: Option<Mono>,
+    /// True if the ask that ends next was answered, although only with "ask again".
+    is_put_off: bool,
 }
 
 impl AskQueue {
@@ -197,10 +201,12 @@ impl AskQueue {
         Self {
             asked: Vec::new(),
             most: ASKS_MAX,
+            widest: ASKS_MAX,
             behind: Vec::new(),
             refused: Refused::all(Mono(0)),
             answered_at: None,
             lacked_at: None,
+            is_put_off: false,
         }
     }
 
@@ -210,6 +216,20 @@ impl AskQueue {
             return Some(self.refused);
         }
         (self.behind.len() >= BEHIND_MAX).then(|| Refused::all(now))
+    }
+
+    /// Lets a distant edge make as many asks in a second as a near one. An old refusal no longer holds
+    /// it back either, because it would take many of its round trips to widen the limit again.
+    pub(super) fn allow_for(&mut self, now: Mono, round_trip_ms: u64) {
+        let is_wide = self.most == self.widest;
+        self.widest = ASKS_MAX.saturating_mul(distance_factor(round_trip_ms));
+        let has_rested = self.asked.is_empty()
+            && (self.lacked_at).is_some_and(|at| now.since_ms(at) > PRESSED_MS);
+        self.most = if is_wide || has_rested {
+            self.widest
+        } else {
+            self.most.min(self.widest)
+        };
     }
 
     pub(super) fn push(&mut self, number: AskNo, cost: Units) {
@@ -257,7 +277,8 @@ impl AskQueue {
 
     /// Records an answer from the issuer.
     pub(super) fn note_answer(&mut self, now: Mono, answer: &AskAnswer) {
-        self.answered_at = (answer.retry_ms != Some(AskAnswer::ASK_AGAIN)).then_some(now);
+        self.is_put_off = answer.retry_ms == Some(AskAnswer::ASK_AGAIN);
+        self.answered_at = (!self.is_put_off).then_some(now);
         if answer.lacked {
             self.lacked_at = Some(now);
         }
@@ -281,9 +302,11 @@ impl AskQueue {
     pub(super) fn note_end(&mut self, number: AskNo, end: AskEnd) {
         self.asked.retain(|(asked, _)| *asked != number);
         self.behind.retain(|(behind, ..)| *behind != number);
+        let is_put_off = std::mem::take(&mut self.is_put_off);
         match end {
-            AskEnd::Passes => self.most = self.most.saturating_mul(2).min(ASKS_MAX),
+            AskEnd::Passes => self.most = self.most.saturating_mul(2).min(self.widest),
             AskEnd::LookAgain => {}
+            AskEnd::Unanswered if is_put_off => {}
             AskEnd::Unanswered => self.most = 1,
             AskEnd::Refused(refused) => {
                 self.most = 1;

@@ -319,6 +319,7 @@ impl<C: SharerCell> Sharer<C> {
             return Want::Refused(refused);
         }
         let number = self.asks.draw(now, account, cost, row.rev());
+        row.ask_queue.allow_for(now, self.asks.round_trip_ms);
         row.ask_queue.push(number, cost);
         self.ask_next(now, account);
         Want::Waits(number)
