@@ -252,8 +252,6 @@ impl Books {
             true => split.quota.or(admission.and_then(|it| it.quota)).or(quota),
             false => quota.or(split.quota),
         };
-        // An account whose plan was left before it had anything to remember gets no events.
-        let has_terms = quota.is_some();
         let quota = quota.or(admission.and_then(|it| it.quota));
         let Some(quota) = quota.filter(|_| self.has_splits) else {
             split.included += split.include_latest(leased + unleased);
@@ -319,7 +317,7 @@ impl Books {
             row.out.saturating_sub(left(&split)),
             time,
         );
-        if units > 0 && !row.closed && !is_shadow && has_terms {
+        if units > 0 && !row.closed && !is_shadow {
             for percent in [50, 80, 100] {
                 if has_reached(&split, percent) && split.announced.insert(percent) {
                     self.events.push((account.clone(), percent));

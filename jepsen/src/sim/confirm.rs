@@ -29,7 +29,7 @@ impl World {
             let asked = node.question;
             match node.raft.believes {
                 Some((_, leader)) if leader == number => {
-                    self.answer_question(number, number, asked, question)
+                    self.answer_question(number, number, asked, question);
                 }
                 Some((_, leader)) => {
                     self.send(

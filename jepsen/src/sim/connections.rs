@@ -263,7 +263,7 @@ impl World {
             }
             Actor::Node(_) => {
                 self.nodes[node].serve(self.now, |service, _, _| {
-                    service.handle_disconnected(ConnectionId(id))
+                    service.handle_disconnected(ConnectionId(id));
                 });
             }
         }

@@ -412,7 +412,7 @@ impl World {
         let (edge, me) = (&mut self.edges[number], Actor::Edge(number));
         match action {
             EdgeAction::Link(LinkOutput::Send(node, message)) => {
-                self.send_to_node(number, node_number(node), message)
+                self.send_to_node(number, node_number(node), message);
             }
             EdgeAction::Link(LinkOutput::Accept(node)) => {
                 edge.links[node_number(node)].is_up = true;

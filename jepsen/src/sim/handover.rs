@@ -81,7 +81,7 @@ impl World {
             format!("* n{number} is to release slot {slot}")
         });
         self.nodes[number].serve(self.now, |service, now, view| {
-            service.release(now, view.ledger, [slot])
+            service.release(now, view.ledger, [slot]);
         });
         self.run_node(number);
     }

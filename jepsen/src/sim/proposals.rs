@@ -124,11 +124,11 @@ impl World {
         let node = &mut self.nodes[number];
         match (node.proposals.open.remove(&proposal), reply) {
             (Some((Proposer::Start, _)), Ok(Reply::OpenNode(reply))) => {
-                self.begin_boot(number, &reply)
+                self.begin_boot(number, &reply);
             }
             (Some((Proposer::Service(id), _)), reply) => {
                 node.serve(self.now, |service, now, view| {
-                    service.handle_reply(now, view, id, reply)
+                    service.handle_reply(now, view, id, reply);
                 });
             }
             (Some((Proposer::Coordinator, _)), reply) => {

@@ -48,11 +48,11 @@ impl World {
             match output {
                 Output::Send(id, stream, message) => self.send_to_edge(number, id, stream, message),
                 Output::Announce(id, message) => {
-                    self.send_to_edge(number, id, Stream::Control, message)
+                    self.send_to_edge(number, id, Stream::Control, message);
                 }
                 Output::Close(id, Violation::Timeout(_)) => self.close(id.0, Actor::Node(number)),
                 Output::Close(_, why) => {
-                    (self.truth).fail("session", None, format!("n{number}: {why}"))
+                    (self.truth).fail("session", None, format!("n{number}: {why}"));
                 }
                 Output::Propose {
                     id,

@@ -627,10 +627,10 @@ impl World {
         match (from, to, wire) {
             (Actor::Node(other), Actor::Node(node), wire) => self.node_receives(node, other, wire),
             (Actor::Node(node), Actor::Edge(edge), Wire::ToEdge(id, _, message)) => {
-                self.edge_receives(edge, node, id, message)
+                self.edge_receives(edge, node, id, message);
             }
             (_, Actor::Node(node), Wire::ToNode(id, message)) => {
-                self.serve(node, id, stream_of(&message), message)
+                self.serve(node, id, stream_of(&message), message);
             }
             (.., wire) => unreachable!("{from} does not send {wire:?} to {to}"),
         }

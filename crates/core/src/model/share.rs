@@ -36,6 +36,7 @@ pub fn patience_ms(nearby_ms: u64, round_trip_ms: u64) -> u64 {
 /// How many times more asks an edge needs in flight over a link with this round trip, to make as many
 /// in a second as a nearby one.
 #[must_use]
+#[expect(clippy::cast_possible_truncation, reason = "the factor is at most 25")]
 pub const fn distance_factor(round_trip_ms: u64) -> usize {
     const NEARBY_MS: u64 = 40;
     match round_trip_ms {

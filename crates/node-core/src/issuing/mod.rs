@@ -229,7 +229,7 @@ impl Issuing {
                     outbox.send_to_boot(to, Stream::Control, NodeMessage::Recall(recall));
                 }
                 IssuerOutput::Propose(position) => {
-                    self.positions.propose(Command::Position(position), outbox)
+                    self.positions.propose(Command::Position(position), outbox);
                 }
                 IssuerOutput::Tick => self.positions.propose(Command::Tick, outbox),
             }

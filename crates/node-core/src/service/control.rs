@@ -109,7 +109,7 @@ impl Connection {
                 boot, sent_mark, ..
             } => self.keep_alive(cx, boot, sent_mark),
             EdgeMessage::Changes { since } => {
-                self.send(cx, Stream::Control, changes(cx.view.ledger, since))
+                self.send(cx, Stream::Control, changes(cx.view.ledger, since));
             }
             EdgeMessage::Traffic(totals) => {
                 let before = std::mem::replace(&mut self.checks, totals.0.clone());

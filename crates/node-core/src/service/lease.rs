@@ -112,20 +112,20 @@ impl Connection {
             _ if boot_of(&message).is_some_and(|boot| boot < bound.boot) => {}
             EdgeMessage::Resolve(resolve) => self.resolve(cx, &resolve),
             EdgeMessage::Lease(lease) => {
-                cx.issuing.handle_lease(now, view.ledger, &lease, cx.outbox)
+                cx.issuing.handle_lease(now, view.ledger, &lease, cx.outbox);
             }
             EdgeMessage::Held(held) => cx.issuing.handle_held(now, view.ledger, &held),
             EdgeMessage::Demand(demand) => {
                 view.divide(|view| cx.issuing.divider.handle_demand(now, view, &demand));
             }
             EdgeMessage::Estimates(asks) => {
-                cx.issuing.handle_estimates(now, view, &asks, cx.outbox)
+                cx.issuing.handle_estimates(now, view, &asks, cx.outbox);
             }
             EdgeMessage::Seats(seats) => self.take_seats(cx, seats.0.asks),
             EdgeMessage::ManyNetworks(report) => self.take_many_networks(cx, report.0),
             EdgeMessage::Relay(call) => relay(cx, bound.session, call.0),
             EdgeMessage::DirectReport(report) => {
-                self.take_direct_report(cx, bound.session, &report)
+                self.take_direct_report(cx, bound.session, &report);
             }
             _ => unreachable!("the message was checked when it arrived"),
         }
@@ -290,7 +290,7 @@ impl Connection {
         self.queues.direct_reports -= 1;
         match reply {
             Ok(Reply::DirectReport(answer)) => {
-                self.send(cx, Stream::Lease, NodeMessage::DirectReport(answer))
+                self.send(cx, Stream::Lease, NodeMessage::DirectReport(answer));
             }
             other => note_failure(cx, other),
         }

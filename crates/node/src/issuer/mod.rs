@@ -310,7 +310,7 @@ impl IssuerTask {
         match output {
             Output::Send(id, stream, message) => {
                 self.connections
-                    .send(id, stream, message, &mut self.publisher)
+                    .send(id, stream, message, &mut self.publisher);
             }
             Output::Announce(id, message) => self.connections.announce(id, message),
             Output::Close(id, violation) => self.connections.close(id, &violation),
@@ -339,7 +339,7 @@ impl IssuerTask {
             }
             Output::Finding(from, call, finding) => directory.inquiries.take(from, call, finding),
             Output::Checks { before, totals } => {
-                directory.traffic().add(clock::wall(), &before, &totals)
+                directory.traffic().add(clock::wall(), &before, &totals);
             }
         }
     }

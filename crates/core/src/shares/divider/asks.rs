@@ -301,7 +301,8 @@ mod tests {
             let (now, edge) = (Mono(step * 500), step % 2);
             asks.push(now, Boot(edge), &ask(step));
             let (answers, _) = asks.serve((now, false), whole, &mut own, &mut rows, &mut served);
-            passed[edge as usize] += answers.iter().filter(|it| it.1.retry_ms.is_none()).count();
+            passed[usize::from(edge == 1)] +=
+                answers.iter().filter(|it| it.1.retry_ms.is_none()).count();
         }
         assert!(passed[1] >= 8, "{passed:?}");
         assert_eq!(passed[0] + passed[1], 40, "no unit is lost");

@@ -150,7 +150,7 @@ impl State {
                 match output {
                     Output::Send(to, stream, message) => self.send(node, (to, stream), message),
                     Output::Announce(to, message) => {
-                        self.send(node, (to, Stream::Control), message)
+                        self.send(node, (to, Stream::Control), message);
                     }
                     Output::Close(to, why) => {
                         let contact = &self.nodes[&node].contacts[&to];
@@ -159,7 +159,7 @@ impl State {
                     Output::Propose { id, command, .. } => {
                         let reply = Ok(self.commit(command));
                         self.serve(node, |service, now, view| {
-                            service.handle_reply(now, view, id, reply)
+                            service.handle_reply(now, view, id, reply);
                         });
                     }
                     _ => {}
@@ -175,7 +175,7 @@ impl State {
         };
         match &mut message {
             NodeMessage::Hello(hello) => {
-                (hello.versions.1, contact.is_greeted) = (self.protocol, true)
+                (hello.versions.1, contact.is_greeted) = (self.protocol, true);
             }
             NodeMessage::Cluster(info) => info.0 = self.info.clone(),
             NodeMessage::Report(_) if self.lose_report_answers => return,
@@ -196,7 +196,7 @@ impl State {
                 self.kept_alive.push(*boot);
             }
             EdgeMessage::Resolve(_) => {
-                self.asked.resolves_behind += u64::from(node.behind.is_some())
+                self.asked.resolves_behind += u64::from(node.behind.is_some());
             }
             EdgeMessage::Report(report) => {
                 self.asked.reports += 1;
@@ -205,7 +205,7 @@ impl State {
             _ => {}
         }
         self.serve(id, |service, now, view| {
-            service.handle_message(now, view, from, message)
+            service.handle_message(now, view, from, message);
         });
         self.pump();
     }
@@ -240,7 +240,7 @@ pub(super) async fn serve(state: Arc<Mutex<State>>, id: NodeId, connection: Conn
             .contacts
             .insert(number, contact);
         state.serve(id, |service, now, view| {
-            service.handle_connected(now, view, number, identity)
+            service.handle_connected(now, view, number, identity);
         });
         number
     };
