@@ -149,7 +149,7 @@ pub(super) struct Books {
     /// The shadow limits, which have no events.
     pub(super) shadows: BTreeSet<(usize, usize)>,
     /// True from cluster version 4 on. Runs at earlier versions have no credits.
-    has_items: bool,
+    pub(super) has_items: bool,
     /// False at cluster version 1, which divides no usage.
     has_splits: bool,
     credits: Vec<Credit>,

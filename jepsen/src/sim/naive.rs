@@ -293,6 +293,12 @@ impl Naive {
                 limits: self.limits.clone(),
                 parts: self.parts.clone(),
             }));
+        if !self.books.has_items {
+            // Before cluster version 4 the ledger keeps no history, so the latest terms have always held.
+            for terms in &mut self.history {
+                (terms.revision, terms.time) = (0, 0);
+            }
+        }
         self.revoked = catalog::revoked_by(command).or(self.revoked);
         let revoked = self.revoked;
         self.limits.retain(|(customer, limit), _| {
