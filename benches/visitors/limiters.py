@@ -85,6 +85,7 @@ def start_tollgate(
         TOLLGATE_ADDR=",".join(f"{HOST}:{port}" for port in ports[1::3]),
         TOLLGATE_TLS_DIR=str(directory / "files/admin"),
         TOLLGATE_LOG="warn",
+        TOLLGATE_EDGE__HTTP__ALLOW_LIMITS="true",
         TOLLGATE_EDGE__HTTP__LISTEN=f"{HOST}:{http}",
     )
 

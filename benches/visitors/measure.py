@@ -2,6 +2,7 @@
 
 `cargo xtask visitors` runs this. The limiters take turns. Meanwhile one address keeps exceeding its limit, and a paying
 customer keeps to its own. The run fails if Tollgate refuses a visitor or the customer, or admits too much of that address.
+The same is then done with `/v1/limit`, for ever new identifiers and for one hot one.
 """
 
 import argparse
@@ -24,6 +25,8 @@ BURST = 100
 FIRST_ADDRESS = 11 << 24
 ABUSER = {"X-Forwarded-For": "203.0.113.7"}
 PAUSE_SECONDS = 0.02
+HOT_PER_SECOND = 1_000_000
+COLUMNS = f"{'allowed/s':>11}{'refused/s':>11}{'CPU µs':>8}{'p99 ms':>8}"
 
 
 @dataclass
@@ -49,6 +52,8 @@ class Caller:
 @dataclass
 class Trial:
     limiter: Limiter
+    call: list[str] = field(default_factory=list)
+    """The further arguments of limits.lua, if the trial is one of the plain rate limiter."""
     abuser: Caller = field(default_factory=lambda: Caller(ABUSER))
     customer: Caller = field(default_factory=lambda: Caller({}))
     address: int = FIRST_ADDRESS
@@ -60,10 +65,11 @@ class Trial:
 
     def visit(self, seconds: int) -> list[int]:
         """Runs wrk, and returns the requests, microseconds, p99 in microseconds, and refusals."""
-        script, url = Path(__file__).with_name("visits.lua"), f"http://{HOST}:{self.limiter.port}{PATH}"
+        name, path = ("limits.lua", "/v1/limit") if self.call else ("visits.lua", PATH)
+        script, url = Path(__file__).with_name(name), f"http://{HOST}:{self.limiter.port}{path}"
         command = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{seconds}s", "--timeout", "10s", "-s", str(script), url]
         try:
-            output = subprocess.check_output([*command, "--", str(self.address)], text=True)
+            output = subprocess.check_output([*command, "--", str(self.address), *self.call], text=True)
         except OSError as error:
             sys.exit(f"Cannot run wrk: {error}. This needs the Debian packages {PACKAGES}.")
         *figures, failures, self.address = map(int, output.rpartition("result ")[2].split())
@@ -72,7 +78,7 @@ class Trial:
         return figures
 
     def measure_round(self) -> None:
-        callers = [self.abuser]
+        callers = [] if self.call else [self.abuser]
         if self.limiter.key:
             self.customer.headers["Authorization"] = f"Bearer {self.limiter.key}"
             callers.append(self.customer)
@@ -87,6 +93,27 @@ class Trial:
         self.refused += refused
         self.seconds += microseconds / 1e6
         self.p99_ms.append(p99_us / 1000)
+
+    def figures(self) -> str:
+        calls = self.allowed + self.refused
+        return (
+            f"{self.limiter.name:18}{calls:10}{self.allowed / self.seconds:11.0f}{self.refused / self.seconds:11.1f}"
+            f"{self.cpu_seconds / calls * 1e6:8.1f}{statistics.median(self.p99_ms):8.1f}"
+        )
+
+
+def measure_calls(title: str, limiters: list[Limiter], call: list[str]) -> int:
+    """Measures one kind of call to the plain rate limiter. Returns how often Tollgate refused it or the customer."""
+    trials = [Trial(limiter, call) for limiter in limiters]
+    for trial in trials:
+        trial.visit(2)
+    for _ in range(ROUNDS_MIN):
+        for trial in trials:
+            trial.measure_round()
+    print(f"\n/v1/limit, {title}\n{'':18}{'calls':>10}{COLUMNS}")
+    for trial in trials:
+        print(trial.figures())
+    return trials[0].refused + trials[0].customer.refused
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -120,18 +147,22 @@ def main(stack: ExitStack, options: argparse.Namespace) -> None:
     bound = BURST + per_second * (time.monotonic() - began) * 1.01
 
     print(f"{limit}; nodes: {options.nodes}; {CONNECTIONS} connections; {len(ours.p99_ms)} rounds of {ROUND_SECONDS} s")
-    print(f"{'':18}{'visitors':>10}{'allowed/s':>11}{'refused/s':>11}{'CPU µs':>8}{'p99 ms':>8}{'MB':>7}{'B more each':>13}")
+    print(f"{'':18}{'visitors':>10}{COLUMNS}{'MB':>7}{'B more each':>13}")
     for it, idle_bytes in zip(trials, idle, strict=True):
         visitors, resident = it.allowed + it.refused, it.limiter.resident_bytes()
-        print(
-            f"{it.limiter.name:18}{visitors:10}{it.allowed / it.seconds:11.0f}{it.refused / it.seconds:11.1f}"
-            f"{it.cpu_seconds / visitors * 1e6:8.1f}{statistics.median(it.p99_ms):8.1f}"
-            f"{resident / 1e6:7.0f}{(resident - idle_bytes) / visitors:13.0f}"
-        )
+        print(f"{it.figures()}{resident / 1e6:7.0f}{(resident - idle_bytes) / visitors:13.0f}")
     abuser, customer = ours.abuser, ours.customer
     print(f"Tollgate admitted {abuser.allowed} of the abuser's {abuser.allowed + abuser.refused}, of at most {bound:.0f}.")
     print(f"It refused {ours.refused} visitors, and {customer.refused} of {customer.allowed + customer.refused} paid checks.")
-    if ours.refused or customer.refused or abuser.allowed > bound:
+
+    limiters = [trial.limiter for trial in trials]
+    stated = [str(BURST), "1mo"] if options.quota else [str(options.per_hour), "1h"]
+    refused = measure_calls("ever new identifiers", limiters, ["1", *stated, str(BURST)])
+    if limiters[1:]:
+        (directory / "hot").mkdir()
+        limiters[1] = start_nginx_with_redis(stack, directory / "hot", HOT_PER_SECOND, HOT_PER_SECOND)
+    refused += measure_calls("one hot identifier", limiters, ["0", str(HOT_PER_SECOND), "1s", str(HOT_PER_SECOND)])
+    if refused or ours.refused or customer.refused or abuser.allowed > bound:
         sys.exit(1)
 
 

@@ -4,7 +4,18 @@ from .admin import Admin, AdminError, ApprovalPending
 from .admission import Caller, HttpRequest
 from .asgi import TollgateMiddleware, caller_of
 from .client import Client, EdgeError, EdgeUnreachable, TollgateError
-from .messages import Decision, Entitlements, Extended, Limit, Reserved, ReserveFields, Settled
+from .messages import (
+    Decision,
+    Entitlements,
+    Extended,
+    Limit,
+    LimitFields,
+    LimitResult,
+    LimitResults,
+    Reserved,
+    ReserveFields,
+    Settled,
+)
 
 __all__ = [
     "Admin",
@@ -19,6 +30,9 @@ __all__ = [
     "Extended",
     "HttpRequest",
     "Limit",
+    "LimitFields",
+    "LimitResult",
+    "LimitResults",
     "ReserveFields",
     "Reserved",
     "Settled",

@@ -9,7 +9,19 @@ from typing import Any, Self, Unpack, cast
 import anyio
 import httpx
 
-from .messages import CheckFields, Decision, Entitlements, Extended, ReportFields, Reserved, ReserveFields, Settled
+from .messages import (
+    CheckFields,
+    Decision,
+    Entitlements,
+    Extended,
+    LimitFields,
+    LimitResult,
+    LimitResults,
+    ReportFields,
+    Reserved,
+    ReserveFields,
+    Settled,
+)
 
 PROBLEM_JSON = "application/problem+json"
 # The problems after which a call is safe to repeat, and may then succeed.
@@ -47,6 +59,12 @@ def _json(response: httpx.Response) -> dict[str, Any]:
     if not isinstance(body, dict):
         raise EdgeUnreachable("The answer is not a JSON object. Check that the URL is an edge's.")
     return body
+
+
+def _longest_wait(limits: Sequence[LimitFields]) -> float:
+    """The seconds that the edge may hold these calls. It explains a `wait_ms` that is no number itself."""
+    waits = (fields.get("wait_ms") for fields in limits)
+    return max((wait / 1000 for wait in waits if isinstance(wait, int) and wait > 0), default=0)
 
 
 class Client:
@@ -102,6 +120,22 @@ class Client:
         """Ends a reservation and charges nothing."""
         return cast(Settled, await self._call_again("/v1/release", dict(reservation=reservation)))
 
+    async def limit(self, **fields: Unpack[LimitFields]) -> LimitResult:
+        """Limits any string. With `wait_ms` it waits for its turn, and may take that much longer than `timeout`."""
+        return cast(LimitResult, await self._call("/v1/limit", fields, wait=_longest_wait([fields])))
+
+    async def limit_batch(self, limits: Sequence[LimitFields]) -> LimitResults:
+        """Decides up to 100 limits, each by itself."""
+        return cast(LimitResults, await self._call("/v1/limit", {"limits": list(limits)}, wait=_longest_wait(limits)))
+
+    async def reset(self, **fields: Unpack[LimitFields]) -> None:
+        """Gives an identifier its whole limit again. Pass the limit and the period of its calls."""
+        await self._call("/v1/limit/reset", fields)
+
+    async def refund(self, **fields: Unpack[LimitFields]) -> None:
+        """Gives the `cost` of an allowed call back to its identifier."""
+        await self._call("/v1/limit/refund", fields)
+
     async def entitlements(self, credential: str, *, header: str = "authorization") -> Entitlements:
         """Shows what a key may do. `header` must be one of the edge's `credential_headers`."""
         if not re.fullmatch(r"[!-~]+", credential):
@@ -155,22 +189,22 @@ class Client:
             await anyio.sleep(pause)
 
     async def _call(
-        self, path: str, body: Mapping[str, object] | None, headers: Sequence[tuple[bytes, bytes]] = ()
+        self, path: str, body: Mapping[str, object] | None, headers: Sequence[tuple[bytes, bytes]] = (), wait: float = 0
     ) -> dict[str, Any]:
-        response = await self._send(path, body, headers)
+        response = await self._send(path, body, headers, wait)
         if response.status_code != 200:
             raise EdgeError(response)
         return _json(response)
 
     async def _send(
-        self, path: str, body: Mapping[str, object] | None, headers: Sequence[tuple[bytes, bytes]]
+        self, path: str, body: Mapping[str, object] | None, headers: Sequence[tuple[bytes, bytes]], wait: float = 0
     ) -> httpx.Response:
         request = httpx.Request("GET" if body is None else "POST", self._url + path, headers=headers, json=body)
         try:
-            with anyio.fail_after(self._timeout):
+            with anyio.fail_after(self._timeout + wait):
                 return await self._http.send(request)
         except TimeoutError:
-            message = f"The edge did not answer within {self._timeout} s."
+            message = f"The edge did not answer within {self._timeout + wait} s."
         except httpx.RequestError as error:
             message = f"The edge cannot be reached ({type(error).__name__})."
         # This is raised outside the handlers, because httpx's exception holds the request with its key.

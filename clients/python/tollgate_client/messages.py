@@ -133,3 +133,35 @@ class Entitlements(TypedDict):
     features: dict[str, Any]
     seats: dict[str, int] | None
     limits: list[EntitledLimit]
+
+
+class LimitFields(TypedDict):
+    """A call of the plain rate limiter. A matching rule of the namespace wins over `limit` and `period`."""
+
+    namespace: str
+    identifier: str
+    limit: NotRequired[int]
+    period: NotRequired[str]
+    burst: NotRequired[int]
+    cost: NotRequired[int]
+    peek: NotRequired[bool]
+    wait_ms: NotRequired[int]
+    """How long the call may wait for its turn."""
+
+
+class LimitResult(TypedDict):
+    """The answer of the plain rate limiter. `limit` and `remaining` are None under an unlimited rule."""
+
+    allowed: bool
+    reason: NotRequired[str]
+    limit: int | None
+    remaining: int | None
+    retry_after_ms: int | None
+    reset_ms: int
+
+
+class LimitResults(TypedDict):
+    """The answer to a batch. It is allowed if all of its calls are."""
+
+    allowed: bool
+    results: list[LimitResult]

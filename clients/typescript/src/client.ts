@@ -54,6 +54,11 @@ function parse(reply: Reply): Record<string, unknown> {
   throw new EdgeUnreachable("The answer is not a JSON object. Check that the URL is an edge's.");
 }
 
+/** How long the edge may hold these calls. It explains a `wait_ms` that is no whole number itself. */
+function longestWaitMs(limits: api.LimitFields[]): number {
+  return limits.reduce((longest, { wait_ms: ms = 0 }) => (Number.isInteger(ms) ? Math.max(longest, ms) : longest), 0);
+}
+
 /** The time limits of a client. */
 export interface ClientOptions {
   timeoutMs?: number;
@@ -119,6 +124,26 @@ export class Client {
     return this.#postAgain('/v1/release', { reservation });
   }
 
+  /** Limits any string. With `wait_ms` it waits for its turn, and may take that much longer than `timeoutMs`. */
+  limit(fields: api.LimitFields): Promise<api.LimitResult> {
+    return this.#post('/v1/limit', fields, {}, longestWaitMs([fields]));
+  }
+
+  /** Decides up to 100 limits, each by itself. */
+  limitBatch(limits: api.LimitFields[]): Promise<api.LimitResults> {
+    return this.#post('/v1/limit', { limits }, {}, longestWaitMs(limits));
+  }
+
+  /** Gives an identifier its whole limit again. Pass the limit and the period of its calls. */
+  async reset(fields: api.LimitFields): Promise<void> {
+    await this.#post('/v1/limit/reset', fields);
+  }
+
+  /** Gives the `cost` of an allowed call back to its identifier. */
+  async refund(fields: api.LimitFields): Promise<void> {
+    await this.#post('/v1/limit/refund', fields);
+  }
+
   /** Shows what a key may do. `header` must be one of the edge's `credential_headers`. */
   async entitlements(credential: string, header = 'authorization'): Promise<api.Entitlements> {
     if (!/^[!-~]+$/.test(credential)) throw new TypeError('`credential` must consist of printable ASCII characters.');
@@ -164,28 +189,26 @@ export class Client {
     }
   }
 
-  #post<T>(path: string, body: object, headers: Record<string, string> = {}): Promise<T> {
-    return this.#call(path, {
-      method: 'POST',
-      headers: { 'content-type': 'application/json', ...headers },
-      body: JSON.stringify(body),
-    });
+  #post<T>(path: string, body: object, more: Record<string, string> = {}, waitMs = 0): Promise<T> {
+    const headers = { 'content-type': 'application/json', ...more };
+    return this.#call(path, { method: 'POST', headers, body: JSON.stringify(body) }, waitMs);
   }
 
-  async #call<T>(path: string, init: RequestInit): Promise<T> {
-    const reply = await this.#send(path, init);
+  async #call<T>(path: string, init: RequestInit, waitMs = 0): Promise<T> {
+    const reply = await this.#send(path, init, waitMs);
     if (reply.status !== 200) throw new EdgeError(reply);
     return parse(reply) as T;
   }
 
-  async #send(path: string, init: RequestInit): Promise<Reply> {
-    const signal = AbortSignal.timeout(this.#timeoutMs);
+  async #send(path: string, init: RequestInit, waitMs = 0): Promise<Reply> {
+    const timeoutMs = Math.min(this.#timeoutMs + waitMs, TIMEOUT_MS_MAX);
+    const signal = AbortSignal.timeout(timeoutMs);
     try {
       // Following a redirect would send the key elsewhere.
       const response = await fetch(this.#url + path, { ...init, signal, redirect: 'manual' });
       return { status: response.status, headers: response.headers, body: await response.text() };
     } catch (error) {
-      if (signal.aborted) throw new EdgeUnreachable(`The edge did not answer within ${this.#timeoutMs} ms.`);
+      if (signal.aborted) throw new EdgeUnreachable(`The edge did not answer within ${timeoutMs} ms.`);
       // Only the code is kept, because the messages of fetch may quote a header.
       const code = (error as { cause?: { code?: string } }).cause?.code;
       throw new EdgeUnreachable(`The edge cannot be reached${code ? ` (${code})` : ''}.`);

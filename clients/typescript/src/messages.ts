@@ -114,3 +114,32 @@ export interface Entitlements {
   seats: { limit: number; in_use: number; idle_ms: number } | null;
   limits: (Limit & { meter: string; routes: string[]; overage: string; overage_cap: number | null; shadow: boolean })[];
 }
+
+/** A call of the plain rate limiter. A matching rule of the namespace wins over `limit` and `period`. */
+export interface LimitFields {
+  namespace: string;
+  identifier: string;
+  limit?: number;
+  period?: string;
+  burst?: number;
+  cost?: number;
+  peek?: boolean;
+  /** How long the call may wait for its turn. */
+  wait_ms?: number;
+}
+
+/** The answer of the plain rate limiter. `limit` and `remaining` are null under an unlimited rule. */
+export interface LimitResult {
+  allowed: boolean;
+  reason?: string;
+  limit: number | null;
+  remaining: number | null;
+  retry_after_ms: number | null;
+  reset_ms: number;
+}
+
+/** The answer to a batch. It is allowed if all of its calls are. */
+export interface LimitResults {
+  allowed: boolean;
+  results: LimitResult[];
+}

@@ -217,6 +217,17 @@ faults! {
 }
 
 faults! {
+    /// Names of the faults of the plain rate limiter, which its scenarios must catch.
+    LIMITER_NAMES:
+    /// The call that has waited least gets the next turn.
+    last_waiter_served_first,
+    /// A reset fills only the central bucket, and leaves the edges' shares empty.
+    reset_without_the_shares,
+    /// No edge is told of a reset, so it keeps refusing from memory.
+    refusals_outlive_a_reset,
+}
+
+faults! {
     /// Names of the faults of billing, which the simulator's model of the bill must catch.
     BILL_NAMES:
     /// Usage is billed under the terms that are in force when it arrives.
@@ -271,6 +282,7 @@ pub fn choose(name: Option<&str>) -> bool {
     let mut known = NAMES
         .iter()
         .chain(SHARE_NAMES)
+        .chain(LIMITER_NAMES)
         .chain(BILL_NAMES)
         .chain(COST_NAMES);
     let found = name.and_then(|name| known.find(|known| **known == name).copied());

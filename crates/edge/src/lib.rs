@@ -36,8 +36,8 @@ pub use api::config::{ConfigError, EdgeConfig, NODES_MAX, NodeConfig, TlsConfig}
 pub use api::settings::EdgeSettings;
 pub use api::status::{GuessCounts, Left, NodeStatus, SessionState, Status, TrafficCounts};
 pub use api::{
-    CheckRequest, Cost, CostError, Identity, LimitDetails, LimitKind, LimitPolicy, LimitState,
-    Outcome, Reason, Request, Verdict,
+    CheckRequest, Cost, CostError, Identity, LimitDetails, LimitError, LimitKind, LimitPolicy,
+    LimitRequest, LimitResult, LimitState, Outcome, Reason, Request, Verdict,
 };
 pub use cache::counts::CheckCounts;
 pub use cache::reservations::{
@@ -81,6 +81,10 @@ pub mod types {
     pub use tollgate_core::model::identity::IdentityProvider;
     pub use tollgate_core::model::identity::SignatureAlgorithm;
     pub use tollgate_core::model::identity::Verifier;
+    pub use tollgate_core::model::limiter::Period;
+    pub use tollgate_core::model::limiter::PeriodError;
+    pub use tollgate_core::model::limiter::RateLimit;
+    pub use tollgate_core::model::limiter::RateLimitError;
     pub use tollgate_core::model::public_key::PublicKeyError;
     pub use tollgate_core::model::rate::Rate;
     pub use tollgate_core::model::rate::RateError;
@@ -121,7 +125,8 @@ pub mod types {
 /// Internals for this workspace's adapters, tests and benchmarks. They may change at any time.
 #[doc(hidden)]
 pub mod internals {
+    pub use crate::cache::namespaces::Namespace;
     pub use crate::driver::journal::{Journal, JournalEntry, Kept, KnownCluster, read_set_aside};
-    pub use crate::handle::ReportError;
+    pub use crate::handle::{LimitCall, ReportError};
     pub use crate::shell::JournalFile;
 }

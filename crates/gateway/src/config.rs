@@ -85,6 +85,10 @@ pub struct HttpSettings {
     /// then use any license, so this is off by default.
     #[serde(default)]
     pub allow_license_checks: bool,
+    /// Whether the plain rate limiter is served at `/v1/limit`. Whoever can reach `listen` can then use up
+    /// and reset any identifier's limit, so this is off by default.
+    #[serde(default)]
+    pub allow_limits: bool,
     /// How old a request's signature may be. See [`HeaderRules::signature_max_age`].
     #[serde(
         default = "signature_max_age",
@@ -303,6 +307,7 @@ impl HttpSettings {
             legacy_headers: false,
             test_keys: TestKeys::default(),
             allow_license_checks: false,
+            allow_limits: false,
             signature_max_age: signature_max_age(),
             signature_origins: Vec::new(),
             idle_timeout: seconds::<180>(),

@@ -112,6 +112,7 @@ impl Gateway {
         state.authenticator = authenticator;
         state.token_metrics = token_metrics;
         state.allows_license_checks = config.http.allow_license_checks;
+        state.allows_limits = config.http.allow_limits;
         state.abuse = abuse;
         #[cfg(feature = "proxy")]
         if let Some(tls) = proxy.as_ref().and_then(|(_, proxy)| proxy.tls.as_ref()) {

@@ -9,7 +9,7 @@ use tollgate_core::model::tariff::Denied;
 pub(crate) use tollgate_http::Problem;
 
 /// The endpoints of the HTTP API, for a request that names none of them.
-const ENDPOINTS: &str = "POST /v1/check, /v1/reserve, /v1/extend, /v1/settle, /v1/release or /v1/report; \
+const ENDPOINTS: &str = "POST /v1/check, /v1/reserve, /v1/extend, /v1/settle, /v1/release, /v1/report or /v1/limit; \
     GET /v1/entitlements, /livez, /readyz or /metrics; or /v1/auth or /v1/auth/nginx with any method";
 
 /// The maximum number of characters that a problem quotes from a request.
@@ -48,6 +48,34 @@ pub(crate) fn invalid_field(field: &str, detail: String) -> Problem {
     let kind = "/problems/invalid-field";
     let status = StatusCode::UNPROCESSABLE_ENTITY;
     Problem::new(status, kind, "Invalid field", detail).with("field", cut(field))
+}
+
+/// The same as a 400, which is what the plain rate limiter answers.
+pub(crate) fn bad_field(field: &str, detail: String) -> Problem {
+    let (status, kind) = (StatusCode::BAD_REQUEST, "/problems/invalid-field");
+    Problem::new(status, kind, "Invalid field", detail).with("field", cut(field))
+}
+
+pub(crate) fn limits_off() -> Problem {
+    let detail =
+        "The rate limiter is served only if the edge has `allow_limits = true` in `[http]`.";
+    Problem::new(
+        StatusCode::FORBIDDEN,
+        "/problems/limits-off",
+        "The rate limiter is off",
+        detail,
+    )
+}
+
+/// A 503 for a reset or a refund that the cluster has not confirmed.
+pub(crate) fn refill_unconfirmed() -> Problem {
+    let detail =
+        "The cluster did not answer in time, so this call may or may not have taken effect.";
+    try_again(
+        "/problems/limit-unconfirmed",
+        "Not confirmed",
+        detail.to_owned(),
+    )
 }
 
 /// A 422 for costs that the catalog does not allow.

@@ -150,6 +150,7 @@ fn run(cli: &Cli, version: u32) -> Result<(), Failure> {
             on_runtime(commands::resources::plan::run(cli.output, command))
         }
         CliCommand::Key { command } => on_runtime(commands::key::run(cli.output, command)),
+        CliCommand::Limit { command } => on_runtime(commands::limit::run(cli.output, command)),
         CliCommand::Seat { command } => on_runtime(commands::seat::run(cli.output, command)),
         CliCommand::Node { command } => on_runtime(commands::node::run(cli.output, command)),
         CliCommand::Explain(args) => on_runtime(commands::explain::run(cli.output, args)),

@@ -727,7 +727,7 @@ const BY_HAND: &[Step] = &[
     },
     Step {
         name: "visitors",
-        shows: "checks from ever new addresses, beside nginx with Lua and Redis (needs the packages that it names)",
+        shows: "checks from ever new addresses and `/v1/limit`, beside nginx with Lua and Redis (needs the packages that it names)",
         before: &["build", "--release"],
         program: "python3",
         args: &[

@@ -56,6 +56,25 @@ impl Cluster {
         Self::of(Scenario::scripted(edges), catalog)
     }
 
+    /// Like [`Cluster::start`], but the delays of the network and the clocks come from this seed.
+    #[must_use]
+    pub fn start_seeded(seed: u64, edges: usize, catalog: &str) -> Self {
+        Self::of(
+            Scenario {
+                seed,
+                ..Scenario::scripted(edges)
+            },
+            catalog,
+        )
+    }
+
+    /// Gives an issuer to the slots of some customers that are in no catalog, and runs until those serve.
+    pub fn place<'a>(&mut self, customers: impl IntoIterator<Item = &'a str>) {
+        self.world.slots.extend(customers.into_iter().map(Slot::of));
+        self.world.place_slots();
+        self.run_for(START_MS);
+    }
+
     /// Like [`Cluster::start`], but the cluster is ready at this ledger time.
     #[must_use]
     pub fn start_at(time: LedgerTime, edges: usize, catalog: &str) -> Self {

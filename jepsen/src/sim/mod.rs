@@ -59,6 +59,7 @@ mod world;
 
 pub use cluster::Cluster;
 pub use node::Handicaps;
+pub use rng::Rng;
 pub use shares::{Call, Limit, Patience, Tally};
 
 use scenario::Scenario;

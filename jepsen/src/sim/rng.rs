@@ -6,13 +6,14 @@
 
 /// One stream.
 #[derive(Clone, Debug)]
-pub(super) struct Rng {
+pub struct Rng {
     state: [u64; 4],
 }
 
 impl Rng {
     /// The stream of a name under a seed.
-    pub(super) fn stream(seed: u64, name: &str) -> Self {
+    #[must_use]
+    pub fn stream(seed: u64, name: &str) -> Self {
         let mut mixed = seed;
         for byte in name.bytes() {
             mixed = splitmix(&mut mixed).wrapping_add(u64::from(byte));
@@ -37,28 +38,28 @@ impl Rng {
     }
 
     /// A number below `bound`; 0 when `bound` is 0.
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
+    pub fn below(&mut self, bound: u64) -> u64 {
         let product = u128::from(self.next()).wrapping_mul(u128::from(bound));
         u64::try_from(product >> 64).unwrap_or(0)
     }
 
     /// A number from `low` to `high`, both included.
-    pub(super) fn between(&mut self, low: u64, high: u64) -> u64 {
+    pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
     /// True in `per_mille` of 1000 cases.
-    pub(super) fn chance(&mut self, per_mille: u64) -> bool {
+    pub fn chance(&mut self, per_mille: u64) -> bool {
         per_mille > 0 && self.below(1000) < per_mille
     }
 
     /// A position in a list of `length`.
-    pub(super) fn index(&mut self, length: usize) -> usize {
+    pub fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).unwrap_or(0)
     }
 
     /// One of a list.
-    pub(super) fn pick<T: Copy>(&mut self, list: &[T]) -> T {
+    pub fn pick<T: Copy>(&mut self, list: &[T]) -> T {
         list[self.index(list.len())]
     }
 }

@@ -7,6 +7,7 @@ mod chaos_checker;
 #[cfg(feature = "chaos")]
 mod chaos_schedule;
 mod edge;
+mod limiter;
 mod rates;
 mod sim;
 mod sim_planted;

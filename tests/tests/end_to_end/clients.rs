@@ -26,7 +26,11 @@ fn the_typescript_client_passes_its_tests() {
     }
     let dir = tempfile::tempdir().unwrap();
     must_succeed(Command::new(root().join(".ci/build-typescript-client")).arg(dir.path()));
-    for file in ["test/client.test.js", "test/admin.test.js"] {
+    for file in [
+        "test/client.test.js",
+        "test/admin.test.js",
+        "test/limit.test.js",
+    ] {
         let report = must_succeed(
             Command::new("node")
                 .args(["--test-reporter=tap", file])

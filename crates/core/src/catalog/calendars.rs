@@ -134,6 +134,9 @@ impl Catalog {
 
     /// Works like [`Self::calendar_at`] for the window of an account. Returns `None` if its owner is not known.
     pub(super) fn calendar_of(&self, parts: &AccountParts<'_>) -> Option<(Calendar, LedgerTime)> {
+        if self.limiter_allowance(parts).is_some() {
+            return Some((Calendar::default(), LedgerTime::NEVER));
+        }
         let owner = match parts.subject {
             Subject::Customer => CalendarOwner::Customer(self.customers.get(parts.customer)?),
             Subject::License | Subject::User(_) | Subject::Ip(_) | Subject::Attribute(_) => {

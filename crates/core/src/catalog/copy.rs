@@ -11,7 +11,7 @@ use crate::protocol::resources::ResourceItem;
 use std::sync::Arc;
 
 impl Catalog {
-    /// A catalog that has only the meters, routes, models and identity providers of this one, but gives the same answers to
+    /// A catalog that has only the meters, routes, models, namespaces and identity providers of this one, but gives the same answers to
     /// [`Self::sizes`] and [`Self::revision`].
     pub(crate) fn bare_copy(&self) -> Self {
         let mut copy = Self {
@@ -24,6 +24,7 @@ impl Catalog {
         copy.licensing.routes = self.licensing.routes.clone();
         copy.licensing.llm_routes = self.licensing.llm_routes.clone();
         copy.licensing.models = self.licensing.models.clone();
+        copy.licensing.namespaces = self.licensing.namespaces.clone();
         copy.licensing.routes_meta = self.licensing.routes_meta.clone();
         copy.credentials.providers = self.credentials.providers.clone();
         copy.index.pinned = self.index.pinned.clone();
@@ -53,7 +54,10 @@ impl Catalog {
                 self.copy_key(key.id, into);
             }
             ItemView::Credential(item) => self.copy_credential(item, into),
-            ItemView::Meter(_) | ItemView::Paths(_) | ItemView::Resource(_) => {}
+            ItemView::Meter(_)
+            | ItemView::Namespace(..)
+            | ItemView::Paths(_)
+            | ItemView::Resource(_) => {}
         }
     }
 

@@ -1,5 +1,5 @@
 //! The tables of the licensing model: the terms of plans, licenses and keys, the meters, the
-//! routes and the models.
+//! routes, the models and the namespaces.
 //!
 //! They stand beside the frozen tables and use the tagged encoding. Default terms have no record,
 //! so a catalog that uses none of this has the digest that it had at cluster version 1.
@@ -15,6 +15,7 @@ use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::LedgerTime;
 use crate::model::account::Name;
 use crate::model::catalog::Plan;
+use crate::model::limiter::namespace::NamespacePart;
 use crate::model::llm::{LlmRoute, Model};
 use crate::model::routes::{PathRules, Route};
 use crate::model::terms::{KeyTerms, LicenseTerms, Meter, PlanTerms, REQUESTS, Seats};
@@ -34,7 +35,7 @@ static NO_KEY_TERMS: LazyLock<KeyTerms> = LazyLock::new(KeyTerms::default);
 /// What the catalog records about its routes as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoutesMeta {
-    /// The index of the revision that last changed a route, a model or `paths`.
+    /// The index of the revision that last changed a route, a model, a namespace or `paths`.
     pub index: u64,
     /// How the API reads paths.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -51,6 +52,7 @@ pub(super) struct Licensing {
     pub(super) routes_meta: Table<(), Tagged<RoutesMeta>>,
     pub(super) llm_routes: Table<Name, Tagged<LlmRoute>>,
     pub(super) models: Table<String, Tagged<Arc<Model>>>,
+    pub(super) namespaces: Table<(String, u16), Tagged<Arc<NamespacePart>>>,
     /// The next end of each license that has one. It is derived from `licenses`.
     ends: BTreeSet<(LedgerTime, Name)>,
     /// When each scheduled change is due. It is derived from `licenses` too.
@@ -68,6 +70,7 @@ impl Licensing {
             routes_meta: Table::new(records::KIND_ROUTES_META),
             llm_routes: Table::new(records::KIND_LLM_ROUTE),
             models: Table::new(records::KIND_MODEL),
+            namespaces: Table::new(records::KIND_NAMESPACE),
             ends: BTreeSet::new(),
             scheduled: BTreeSet::new(),
         }
@@ -83,6 +86,7 @@ impl Licensing {
             self.routes_meta.digest(),
             self.llm_routes.digest(),
             self.models.digest(),
+            self.namespaces.digest(),
         ];
         digests.into_iter().fold(0, u128::wrapping_add)
     }
@@ -102,6 +106,7 @@ impl Licensing {
         keys.extend(self.routes.take_dirty().into_iter().map(K::Route));
         keys.extend(self.llm_routes.take_dirty().into_iter().map(K::LlmRoute));
         keys.extend(self.models.take_dirty().into_iter().map(K::Model));
+        keys.extend(self.namespaces.take_dirty().into_iter().map(K::Namespace));
         keys.extend(
             self.routes_meta
                 .take_dirty()
@@ -125,6 +130,7 @@ impl Licensing {
         .chain(listed(&self.routes_meta, |()| K::RoutesMeta, R::RoutesMeta))
         .chain(listed(&self.llm_routes, K::LlmRoute, R::LlmRoute))
         .chain(listed(&self.models, K::Model, R::Model))
+        .chain(listed(&self.namespaces, K::Namespace, R::Namespace))
     }
 }
 

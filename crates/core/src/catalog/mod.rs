@@ -33,6 +33,7 @@ pub mod idempotency;
 mod index;
 mod key_import;
 mod licensing;
+mod limiter;
 mod models;
 mod overage;
 pub mod records;
@@ -205,6 +206,9 @@ impl Catalog {
         parts: &AccountParts<'_>,
         pick: impl Fn(Allowance) -> Option<T>,
     ) -> Option<T> {
+        if let Some(allowance) = self.limiter_allowance(parts) {
+            return pick(allowance);
+        }
         let of_license = |license: &License| {
             let limit = limit_of(self.plan_in_force(license)?, parts)?;
             pick(self.license_record(license.id.as_str()).allowance(limit))
@@ -275,6 +279,7 @@ impl Catalog {
         let per = parts.subject.per();
         let counter = (name_in_plans(parts.limit), per, parts.window.window());
         match parts.subject {
+            _ if self.limiter_allowance(&parts).is_some() => true,
             Subject::Customer => self.index.customer_had(parts.customer, counter),
             Subject::License | Subject::User(_) | Subject::Ip(_) | Subject::Attribute(_) => self
                 .license_of(&parts)

@@ -59,6 +59,9 @@ impl Catalog {
             in_plan(plan, &|limit| limit.allowance)
         };
         let found = match parts.subject {
+            _ if self.limiter_allowance(&parts).is_some() => {
+                Some((included, true, 0, Overage::Reject))
+            }
             Subject::Customer => {
                 let standings = self.index.active_plans(parts.customer);
                 let quotas = standings.filter_map(|standing| {
@@ -94,6 +97,7 @@ impl Catalog {
         };
         let of_license = |id: &str| in_plan(self.plan_in_force(self.licenses.get(id)?)?);
         let refunds = match parts.subject {
+            _ if self.limiter_allowance(&parts).is_some() => Some(true),
             Subject::Customer => {
                 let standings = self.index.active_plans(parts.customer);
                 let plans = standings.filter_map(|it| self.plan_of(&it.plan, it.version));

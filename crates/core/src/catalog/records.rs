@@ -17,6 +17,7 @@ use crate::model::catalog::{Customer, Key, License, Plan};
 use crate::model::identity::ProviderRecord;
 use crate::model::key_details::KeyDetails;
 use crate::model::labels::{LabelOwner, Labels};
+use crate::model::limiter::namespace::NamespacePart;
 use crate::model::llm::{LlmRoute, Model};
 use crate::model::routes::Route;
 use crate::model::terms::{KeyTerms, Meter, PlanTerms};
@@ -44,6 +45,7 @@ pub(super) const KIND_FORMER: u8 = 150;
 pub(super) const KIND_CALENDAR: u8 = 160;
 pub(super) const KIND_LLM_ROUTE: u8 = 170;
 pub(super) const KIND_MODEL: u8 = 171;
+pub(super) const KIND_NAMESPACE: u8 = 180;
 
 /// What the catalog knows of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -97,6 +99,8 @@ pub enum CatalogKey {
     LlmRoute(Name),
     /// A model.
     Model(String),
+    /// A part of a namespace, by its id and number.
+    Namespace((String, u16)),
 }
 
 /// A record of the catalog.
@@ -144,6 +148,8 @@ pub enum CatalogRecord {
     LlmRoute(Tagged<LlmRoute>),
     /// See [`CatalogKey::Model`].
     Model(Tagged<Arc<Model>>),
+    /// See [`CatalogKey::Namespace`].
+    Namespace(Tagged<Arc<NamespacePart>>),
 }
 
 impl Catalog {
@@ -271,6 +277,10 @@ impl Catalog {
                 .get(id)
                 .cloned()
                 .map(CatalogRecord::Model),
+            CatalogKey::Namespace(key) => {
+                let found = self.licensing.namespaces.get(key);
+                found.cloned().map(CatalogRecord::Namespace)
+            }
             CatalogKey::RoutesMeta => {
                 let found = self.licensing.routes_meta.get(&());
                 found.cloned().map(CatalogRecord::RoutesMeta)
@@ -396,6 +406,11 @@ impl Catalog {
             }
             (CatalogKey::Model(id), CatalogRecord::Model(model)) if model.id == id => {
                 self.set_model(id, Some(model.0));
+            }
+            (CatalogKey::Namespace(key), CatalogRecord::Namespace(part))
+                if (&part.id, part.part) == (&key.0, key.1) =>
+            {
+                self.set_namespace_part(key, Some(part.0));
             }
             (CatalogKey::RoutesMeta, CatalogRecord::RoutesMeta(meta)) => {
                 self.routes_changed(meta.index, meta.paths);

@@ -115,6 +115,7 @@ impl Catalog {
                     Tagged(llm).hash(hasher);
                 }
             }
+            ItemView::Namespace(id, _) => self.namespace(id).for_each(|it| Tagged(it).hash(hasher)),
             ItemView::Model(id, _) => Tagged(self.model(id)).hash(hasher),
             ItemView::Credential(CredentialItem::Provider(provider)) => {
                 Tagged(self.identity_provider(provider.id.as_str())).hash(hasher);

@@ -8,6 +8,7 @@ mod external_id;
 pub mod identity;
 pub mod key_details;
 pub mod labels;
+pub mod limiter;
 pub mod llm;
 pub mod principal;
 pub mod problem;

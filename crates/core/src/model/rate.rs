@@ -155,7 +155,8 @@ impl fmt::Display for Rate {
 }
 
 /// Converts units to [parts](Bucket::parts).
-pub(crate) fn parts_of(units: Units) -> u64 {
+#[must_use]
+pub fn parts_of(units: Units) -> u64 {
     units.saturating_mul(MS_PER_HOUR)
 }
 

@@ -3,6 +3,7 @@
 //! The catalog bounds the number of customers and keys, but callers can invent any number of subjects.
 //! Their memory therefore has a budget. One customer gets at most half of it, and the last tenth is kept
 //! for customers that use less than a hundredth. A flood at one customer so leaves room for the others.
+//! The plain rate limiter counts as one customer.
 
 use std::collections::BTreeMap;
 

@@ -163,7 +163,7 @@ impl Window {
         window.ok_or(WindowError::Length)
     }
 
-    fn of_minutes(minutes: u32) -> Option<Self> {
+    pub(super) fn of_minutes(minutes: u32) -> Option<Self> {
         match minutes {
             1 => Some(Self::Minute),
             HOUR_MINUTES => Some(Self::Hour),

@@ -6,6 +6,7 @@ use crate::base::tagged::{Tagged, is_default};
 use crate::model::account::{Environment, Name};
 use crate::model::calendar::StatedCalendar;
 use crate::model::catalog::{LIMITS_PER_PLAN_MAX, LicenseStatus, Limit, OnSwitch, SecretMac};
+use crate::model::limiter::namespace::NamespacePart;
 use crate::model::llm::{LlmRoute, Model};
 use crate::model::problem::Problem;
 use crate::model::routes::{PathRules, Route};
@@ -83,6 +84,10 @@ pub enum TaggedItem {
     Model(Model),
     /// Removes the model with this id.
     RemoveModel(String),
+    /// A part of a namespace. One change has all of its parts. It needs cluster version 5, like the next one.
+    Namespace(NamespacePart),
+    /// Removes the namespace with this id.
+    RemoveNamespace(String),
 }
 
 impl Item {
@@ -144,6 +149,8 @@ pub enum ItemView<'a> {
     Route(&'a Route, Option<LlmRoute>),
     /// The id of a model, and the model unless it is removed.
     Model(&'a str, Option<&'a Model>),
+    /// The id of a namespace, and one of its parts unless it is removed.
+    Namespace(&'a str, Option<&'a NamespacePart>),
     /// The removal of all routes.
     NoRoutes,
     /// An identity provider or a declared caller.
@@ -212,6 +219,7 @@ impl ItemView<'_> {
             Self::Key(key) => format!("key[{}]", key.id),
             Self::Meter(meter) => format!("meter[{}]", meter.id),
             Self::Model(id, _) => format!("model[{id}]"),
+            Self::Namespace(id, _) => format!("namespace[{id}]"),
             Self::Route(route, _) => format!("route[{}]", route.id),
             Self::NoRoutes => "route".to_owned(),
             Self::Paths(_) => "paths".to_owned(),
@@ -395,6 +403,8 @@ impl TaggedItem {
             Self::LlmRoute(route, llm) => ItemView::Route(route, Some(*llm)),
             Self::Model(model) => ItemView::Model(&model.id, Some(model)),
             Self::RemoveModel(id) => ItemView::Model(id, None),
+            Self::Namespace(part) => ItemView::Namespace(&part.id, Some(part)),
+            Self::RemoveNamespace(id) => ItemView::Namespace(id, None),
             Self::NoRoutes => ItemView::NoRoutes,
             Self::Paths(rules) => ItemView::Paths(*rules),
             Self::Credential(item) => ItemView::Credential(item),

@@ -15,6 +15,7 @@ use crate::model::account::{AccountId, Name};
 use crate::model::principal::Principal;
 use crate::model::share::Share;
 use crate::model::terms::CallerTerms;
+use crate::protocol::buckets::{BucketAnswers, BucketCalls};
 use crate::protocol::command::{ManyNetworks, Report, ReportReply};
 use crate::protocol::direct_report::{DirectAnswer, DirectReport};
 use crate::protocol::estimates::{EstimateAsks, Estimates};
@@ -414,6 +415,8 @@ pub enum EdgeMessage {
     Relay(Tagged<Relayed>),
     /// One report of an application, on the Lease stream. It needs protocol 4.
     DirectReport(Box<Tagged<DirectReport>>),
+    /// Calls about buckets of the plain rate limiter, on the Lease stream. They need protocol 5.
+    Buckets(Tagged<BucketCalls>),
 }
 
 /// The ledger's reply to a report or to the closing of a session. It names the session, because the
@@ -506,6 +509,8 @@ pub enum NodeMessage {
     ResolveWithShares(ResolveAnswer, Box<FirstShares>),
     /// See [`NoRoom`]. It travels on the Lease stream, and needs protocol 5.
     NoRoom(Tagged<NoRoom>),
+    /// Answers to `Buckets`.
+    Buckets(Tagged<BucketAnswers>),
 }
 
 /// Tells an edge that the issuer's memory for subjects is full, so that it cannot decide the checks of
@@ -539,6 +544,9 @@ pub struct ApiRoutes {
     /// The models of this part. They need protocol 4.
     #[serde(default, skip_serializing_if = "crate::base::tagged::is_default")]
     pub models: Vec<Arc<crate::model::llm::Model>>,
+    /// The namespaces of this part. They need protocol 5.
+    #[serde(default, skip_serializing_if = "crate::base::tagged::is_default")]
+    pub namespaces: Vec<Arc<crate::model::limiter::namespace::NamespacePart>>,
 }
 
 /// A node's answer to a keepalive. It extends the shares that this node has granted, counted from

@@ -6,6 +6,7 @@ pub mod access;
 pub mod admin;
 pub mod audit;
 pub mod billing;
+pub mod buckets;
 pub(crate) mod calendars;
 pub mod cluster_info;
 pub mod command;

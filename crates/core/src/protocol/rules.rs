@@ -85,4 +85,6 @@ rules! {
     PortalCreators: 5,
     /// Imported usage must belong to its license, and its audit entry names the licenses.
     CheckedImports: 5,
+    /// The accounts of the plain rate limiter have the limits that their ids spell.
+    Limiter: 5,
 }

@@ -35,7 +35,8 @@ pub const EDGE_PROTOCOL_3: u16 = 3;
 /// The edge protocol of release 0.3.0. Nodes pass calls on between edges, and take direct reports.
 pub const EDGE_PROTOCOL_4: u16 = 4;
 
-/// The edge protocol of release 0.4.0. An issuer says when it has no room for a new subject.
+/// The edge protocol of release 0.4.0. An issuer says when it has no room for a new subject, and serves
+/// the plain rate limiter.
 pub const EDGE_PROTOCOL_5: u16 = 5;
 
 /// The newest edge protocol that this build speaks.

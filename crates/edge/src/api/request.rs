@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 use tollgate_core::base::ids::Units;
 use tollgate_core::model::catalog::QUOTA_MAX;
+use tollgate_core::model::limiter::Counter;
 use tollgate_core::model::tariff::Needs;
 
 /// The units that a check counts on the meter `requests`, from 1 to [`QUOTA_MAX`].
@@ -148,6 +149,8 @@ pub struct Request<'a> {
     pub(crate) identity: Option<&'a Identity>,
     /// False if an adapter remembers the refusal itself, because it may try the request several times.
     pub(crate) remembers_refusal: bool,
+    /// The counter of the plain rate limiter that is charged in place of a caller.
+    pub(crate) counter: Option<&'a Counter>,
 }
 
 impl<'a> Request<'a> {
@@ -169,6 +172,7 @@ impl<'a> Request<'a> {
             refuses_test_keys: false,
             identity: None,
             remembers_refusal: true,
+            counter: None,
         }
     }
 

@@ -118,6 +118,7 @@ impl PrincipalCache {
         }
         let mut unrouted = None;
         if self.has_routes()
+            && request.counter.is_none()
             && let Some(router) = &**pins.routes.insert(self.routes.load())
         {
             match route_of(router, request, operation) {
@@ -188,7 +189,13 @@ impl PrincipalCache {
     ) -> Result<&'p Arc<CachedPrincipal>, MissKind> {
         let mut hash = self.hash_of_caller(request);
         let pinned = pins.credential.insert(self.principals.pin(hash));
-        let mut principal = pinned.get().ok_or(MissKind::Unknown(hash))?;
+        let Some(mut principal) = pinned.get() else {
+            return match (request.counter, visitor) {
+                (None, _) => Err(MissKind::Unknown(hash)),
+                (Some(_), None) => Err(MissKind::Subject(hash)),
+                (Some(_), Some(visitor)) => Ok(&visitor.principal),
+            };
+        };
         let keys = &principal.limits.plan().subject_keys;
         if !keys.is_none()
             && let Some(subject) = self.hash_keys.subject_hash(hash.bits(), keys, request)
@@ -249,10 +256,13 @@ impl PrincipalCache {
 
     /// The slot of the request's customer, if its key shows it or its caller is cached.
     pub(crate) fn slot_of(&self, request: &Request<'_>) -> Option<Slot> {
-        credential::slot(request.credential).or_else(|| {
-            let pinned = self.principals.pin(self.hash_of_caller(request));
-            Some(pinned.get()?.caller.slot())
-        })
+        let of_counter = request.counter.map(|it| it.account().slot());
+        of_counter
+            .or_else(|| credential::slot(request.credential))
+            .or_else(|| {
+                let pinned = self.principals.pin(self.hash_of_caller(request));
+                Some(pinned.get()?.caller.slot())
+            })
     }
 
     /// The caller of a request, however stale the cache is. This keeps it from becoming idle.

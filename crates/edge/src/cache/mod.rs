@@ -9,8 +9,11 @@ mod authorize;
 mod charge;
 pub(crate) mod counts;
 mod extra;
+pub(crate) mod limit_traffic;
 mod map;
+pub(crate) mod namespaces;
 mod outage;
+pub(crate) mod quota_refunds;
 pub(crate) mod recent_refusals;
 mod refusals;
 pub(crate) mod reservations;
@@ -36,7 +39,7 @@ use reservations::{ReservationId, Reservations, ReserveOptions};
 use seats::SeatCache;
 use source_limiter::SourceLimiter;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use tollgate_core::base::ids::{Incarnation, NodeId, Revision, Slot};
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::identity::CredentialKinds;
@@ -186,6 +189,11 @@ pub(crate) struct PrincipalCache {
     has_routes: AtomicBool,
     /// The kinds of credential that are worth a lookup.
     pub(crate) accepted: ArcSwap<CredentialKinds>,
+    pub(crate) namespaces: ArcSwap<namespaces::Namespaces>,
+    pub(crate) limit_traffic: limit_traffic::LimitTraffic,
+    pub(crate) quota_refunds: quota_refunds::QuotaRefunds,
+    /// The number of calls that have waited at a bucket or refilled it.
+    pub(crate) bucket_calls: AtomicU64,
     pub(crate) shadow_counts: ShadowCounts,
     pub(crate) seats: SeatCache,
     pub(crate) sources: SourceLimiter,
@@ -218,8 +226,8 @@ pub(crate) struct PrincipalCache {
     known: AtomicU64,
     /// False if no known caller can be admitted on a stale cache. Only the driver writes it.
     admits_when_stale: AtomicBool,
-    /// True if the cluster is known to take no direct reports.
-    lacks_direct_reports: AtomicBool,
+    /// The highest cluster version that a connected node has named, or 0 before the first has.
+    cluster_version: AtomicU32,
     /// For each slot, whether its issuer is silent.
     silent: Box<[AtomicBool]>,
 }
@@ -239,6 +247,10 @@ impl PrincipalCache {
             routes: ArcSwapOption::empty(),
             has_routes: AtomicBool::new(false),
             accepted: ArcSwap::default(),
+            namespaces: ArcSwap::default(),
+            limit_traffic: limit_traffic::LimitTraffic::default(),
+            quota_refunds: quota_refunds::QuotaRefunds::default(),
+            bucket_calls: AtomicU64::new(0),
             shadow_counts: ShadowCounts::default(),
             seats: SeatCache::new(),
             counts: Counts::new(),
@@ -253,7 +265,7 @@ impl PrincipalCache {
             acted: AtomicU64::new(0),
             known: AtomicU64::new(0),
             admits_when_stale: AtomicBool::new(false),
-            lacks_direct_reports: AtomicBool::new(false),
+            cluster_version: AtomicU32::new(0),
             silent: Slot::all().map(|_| AtomicBool::new(false)).collect(),
         };
         planted!(stale_view_trusted, {
@@ -286,7 +298,9 @@ impl PrincipalCache {
             Err(stop) => (self.stopped(stale_ms, request, stop), Acquired::Nothing),
         };
         match answer.miss {
-            None if operation != Operation::Identify => entered.leave(answer.outcome.reason),
+            None if operation != Operation::Identify && request.counter.is_none() => {
+                entered.leave(answer.outcome.reason)
+            }
             _ => entered.leave_undecided(),
         }
         with(answer, &found, acquired)
@@ -372,6 +386,13 @@ impl PrincipalCache {
     /// Counts a decision that was made after a miss.
     pub(crate) fn count(&self, reason: Reason) {
         self.counts.enter().leave(reason);
+    }
+
+    /// Works like [`Self::count`], but leaves out the calls of the plain rate limiter, which have their own counts.
+    pub(crate) fn count_check(&self, request: &Request<'_>, reason: Reason) {
+        if request.counter.is_none() {
+            self.count(reason);
+        }
     }
 
     /// The catalog revision that the edge has applied.

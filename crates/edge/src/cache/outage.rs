@@ -141,10 +141,12 @@ impl PrincipalCache {
         }
     }
 
-    /// True if the cache is fresh, or if some known caller is admitted although it is stale.
+    /// True if the cache is fresh, or if some known caller or namespace is admitted although it is stale.
     pub(crate) fn can_admit(&self, now: Mono) -> bool {
         self.is_ready(now)
-            || (self.open.load(Ordering::SeqCst) && self.admits_when_stale.load(Ordering::Relaxed))
+            || (self.open.load(Ordering::SeqCst)
+                && (self.admits_when_stale.load(Ordering::Relaxed)
+                    || self.namespaces.load().any_fails_open()))
     }
 
     /// True if the slot's issuer has stopped answering, as found by `driver/keepalives.rs`.

@@ -33,13 +33,13 @@ impl PrincipalCache {
 
     /// Records the highest cluster version that a connected node has named.
     pub(crate) fn set_cluster_version(&self, version: u32) {
-        (self.lacks_direct_reports)
-            .store(!Rule::DirectReports.applies_at(version), Ordering::Relaxed);
+        self.cluster_version.store(version, Ordering::Relaxed);
     }
 
-    /// True if the cluster's version is known, and is too old for direct reports.
-    pub(crate) fn lacks_direct_reports(&self) -> bool {
-        self.lacks_direct_reports.load(Ordering::Relaxed)
+    /// True if the cluster's version is known, and is too old for this rule.
+    pub(crate) fn lacks(&self, rule: Rule) -> bool {
+        let version = self.cluster_version.load(Ordering::Relaxed);
+        version > 0 && !rule.applies_at(version)
     }
 
     pub(crate) fn set_open(&self, open: bool) {

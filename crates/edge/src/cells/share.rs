@@ -388,6 +388,16 @@ impl ShareCell {
         self.word.refused_until.store(0, Ordering::Relaxed);
     }
 
+    /// Forgets the cached refusal, because the issuer has refilled the bucket. A reset also ends the debt.
+    pub(crate) fn note_refill(&self, is_reset: bool) {
+        self.word.refused_until.store(0, Ordering::Relaxed);
+        self.word.comes_at.store(0, Ordering::Relaxed);
+        if is_reset {
+            self.if_uneven(|now, balance| balance.repay(balance.debt(now)));
+            self.tell_rest(clock::now(), u64::MAX);
+        }
+    }
+
     /// Takes as many of `units` as the share of a rate has, and returns how many that were.
     fn take_up_to(&self, units: Units) -> Units {
         let (ShareCounter::Rate(cell), 1..) = (&self.units, units) else {

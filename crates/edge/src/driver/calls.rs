@@ -1,4 +1,4 @@
-//! [`Calls`]: the questions that this edge repeats at one node after another until it gets an answer.
+//! [`Calls`]: the questions that this edge repeats until it gets an answer.
 
 use super::links::Links;
 use super::{Output, ms};
@@ -20,8 +20,14 @@ pub(crate) trait Question {
     type Answer: Send + 'static;
     /// The shortest time after which the question is sent again, in ms.
     const REPEAT_MS: u64;
+    /// The longest such time.
+    const REPEAT_MS_MAX: u64 = u64::MAX;
     /// The number that the answer repeats.
     fn number(&self) -> u64;
+}
+
+/// A question that any node can answer. It goes to one after another.
+pub(super) trait ForAnyNode: Question {
     /// The message to send after the question has waited this long.
     fn message(&self, waited_ms: u64) -> EdgeMessage;
 }
@@ -34,7 +40,9 @@ impl Question for DirectReport {
     fn number(&self) -> u64 {
         self.call
     }
+}
 
+impl ForAnyNode for DirectReport {
     fn message(&self, _: u64) -> EdgeMessage {
         EdgeMessage::DirectReport(Box::new(Tagged(self.clone())))
     }
@@ -76,12 +84,16 @@ impl<Q: Question> Calls<Q> {
         }
     }
 
+    /// Adds a call. It replaces one with the same number.
     pub(super) fn add(&mut self, now: Mono, call: ClusterCall<Q>) {
+        let number = call.question.number();
+        if let Some(earlier) = self.waiting.remove(&number) {
+            self.by_due.remove(&(earlier.due_at, number));
+        }
         if self.waiting.len() >= CALLS_MAX {
             return;
         }
         self.turn = self.turn.wrapping_add(1);
-        let number = call.question.number();
         let waiting = Waiting {
             call,
             since: now,
@@ -109,7 +121,20 @@ impl<Q: Question> Calls<Q> {
 
     /// Sends the calls that are due, and drops those whose time is over. Nothing is sent unless the
     /// session `is_open`.
-    pub(super) fn pump(&mut self, now: Mono, is_open: bool, links: &mut Links) {
+    pub(super) fn pump(&mut self, now: Mono, is_open: bool, links: &mut Links)
+    where
+        Q: ForAnyNode,
+    {
+        self.take_due(now, |question, waited_ms, turn| {
+            let nodes = links.speaking(EDGE_PROTOCOL_4);
+            if let Some(at) = turn.checked_rem(nodes.len()).filter(|_| is_open) {
+                links.send(nodes[at], question.message(waited_ms));
+            }
+        });
+    }
+
+    /// Passes each call that is due to `send`, with how long it has waited and its turn among the nodes.
+    pub(super) fn take_due(&mut self, now: Mono, mut send: impl FnMut(&Q, u64, usize)) {
         while let Some(&(due_at, number)) = self.by_due.first()
             && due_at <= now
         {
@@ -122,13 +147,10 @@ impl<Q: Question> Calls<Q> {
                 self.waiting.remove(&number);
                 continue;
             }
-            let nodes = links.speaking(EDGE_PROTOCOL_4);
-            if let Some(at) = waiting.turn.checked_rem(nodes.len()).filter(|_| is_open) {
-                links.send(nodes[at], waiting.call.question.message(waited_ms));
-            }
+            send(&waiting.call.question, waited_ms, waiting.turn);
             waiting.turn = waiting.turn.wrapping_add(1);
             // The pauses grow, so that the calls to an edge that is gone cause little traffic.
-            waiting.due_at = now.plus_ms(Q::REPEAT_MS.max(waited_ms / 4));
+            waiting.due_at = now.plus_ms((waited_ms / 4).clamp(Q::REPEAT_MS, Q::REPEAT_MS_MAX));
             self.by_due.insert((waiting.due_at, number));
         }
     }

@@ -14,7 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tollgate_core::base::ids::{AskNo, Boot, Incarnation, NodeId, Units};
 use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::limiter::Counter;
 use tollgate_core::model::subject::Named;
+use tollgate_core::protocol::buckets::BucketCall;
 use tollgate_core::protocol::cluster_info::ClusterInfo;
 use tollgate_core::protocol::command::ManyNetworks;
 use tollgate_core::protocol::direct_report::DirectReport;
@@ -38,6 +40,13 @@ pub(crate) enum DriverRequest {
         hash: Hash,
         /// The hash of the credential, and the user and address.
         within: (Hash, Named),
+        slot: VisitorSlot,
+        wake: Wake,
+    },
+    /// The same for a counter of the plain rate limiter, which has no credential.
+    VisitCounter {
+        hash: Hash,
+        counter: Counter,
         slot: VisitorSlot,
         wake: Wake,
     },
@@ -80,6 +89,8 @@ pub(crate) enum DriverRequest {
     Finding(NodeId, Box<Relayed>),
     /// Have the ledger count a report.
     DirectReport(Box<ClusterCall<DirectReport>>),
+    /// Wait at a bucket of the plain rate limiter, or refill it.
+    Bucket(Box<ClusterCall<BucketCall>>),
     /// Shut down gracefully.
     Close {
         deadline: Duration,
@@ -98,13 +109,16 @@ impl DriverRequest {
             | Self::Want { wake, .. }
             | Self::Share { wake, .. }
             | Self::Window { wake, .. } => wake,
-            Self::Estimates { wake, .. } | Self::Visit { wake, .. } => Some(wake),
+            Self::Estimates { wake, .. }
+            | Self::Visit { wake, .. }
+            | Self::VisitCounter { wake, .. } => Some(wake),
             Self::Released { .. }
             | Self::Unused { .. }
             | Self::ManyNetworks(_)
             | Self::Relay(_)
             | Self::Finding(..)
             | Self::DirectReport(_)
+            | Self::Bucket(_)
             | Self::Close { .. } => None,
         }
     }

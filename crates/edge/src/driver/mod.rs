@@ -19,10 +19,12 @@
 //! | [`EstimateQuestions`] | Asks what is left of limits. |
 //! | [`Relay`] | Passes calls about reservations between edges. |
 //! | [`Calls`] | Repeats direct reports until the ledger has them. |
+//! | [`Buckets`] | Lets calls of the plain rate limiter wait at their issuer. |
 //! | [`Passes`] | Collects usage from the cells and measures demand. |
 //! | [`Reports`] | Journals usage and reports it. |
 //! | [`GracefulClose`] | Orders the steps of a graceful shutdown. |
 
+mod buckets;
 mod callers;
 mod calls;
 mod catalog;
@@ -53,6 +55,7 @@ pub(crate) use seats::Seating;
 use crate::api::settings::EdgeSettings;
 use crate::api::status::{Left, Status, TrafficCounts};
 use crate::cache::PrincipalCache;
+use buckets::Buckets;
 use callers::{Callers, Context};
 use calls::Calls;
 use catalog::CatalogView;
@@ -102,6 +105,7 @@ pub(crate) struct Driver {
     estimates: EstimateQuestions,
     relay: Relay,
     direct_reports: Calls<DirectReport>,
+    buckets: Buckets,
     passes: Passes,
     reports: Reports,
     closing: Option<GracefulClose>,
@@ -138,6 +142,7 @@ impl Driver {
             estimates: EstimateQuestions::default(),
             relay: Relay::new(cache.clone(), ms(config.cold_deadline)),
             direct_reports: Calls::new(),
+            buckets: Buckets::new(),
             passes: Passes::new(kept.is_some().then(|| ms(config.journal_interval))),
             reports: Reports::new(config, kept.is_some()),
             session: OwnSession::new(seed, kept, cache.clone()),
@@ -212,6 +217,14 @@ impl Driver {
                     callers.visit(cx, hash, within, &slot, wake);
                 });
             }
+            DriverRequest::VisitCounter {
+                hash,
+                counter,
+                slot,
+                wake,
+            } => self.with_callers(now, |callers, cx| {
+                callers.visit_counter(cx, hash, &counter, &slot, wake);
+            }),
             DriverRequest::Window { hash, wake } => {
                 self.catalog.tell_ledger_time(now);
                 self.with_callers(now, |callers, cx| callers.roll_for(cx, hash, wake));
@@ -230,6 +243,7 @@ impl Driver {
             DriverRequest::Relay(call) => self.relay.ask(now, *call, &self.links),
             DriverRequest::Finding(node, finding) => relay::send(&mut self.links, node, *finding),
             DriverRequest::DirectReport(call) => self.direct_reports.add(now, *call),
+            DriverRequest::Bucket(call) => self.buckets.add(now, *call, &self.rates),
             DriverRequest::Close { deadline, done } => {
                 self.cache.set_open(false);
                 self.callers.drop_held_lookups();
@@ -309,6 +323,7 @@ impl Driver {
             .or_else(|| self.estimates.poll_reply())
             .or_else(|| self.relay.poll_output())
             .or_else(|| self.direct_reports.poll_output())
+            .or_else(|| self.buckets.poll_output())
             .or_else(|| self.reports.poll_write())
             .or_else(|| self.unpublished_status.take().map(Output::Status))
             .or_else(|| self.closing.as_mut()?.poll_stopped())
@@ -383,6 +398,13 @@ impl Driver {
             NodeMessage::DirectReport(answer) => {
                 let Tagged(answer) = *answer;
                 (self.direct_reports).handle_answer(answer.call, answer.outcome);
+            }
+            NodeMessage::Buckets(answers) => {
+                // A refusal that arrived before this message must not be cached after it.
+                if let Some(boot) = self.session.boot() {
+                    self.pump_rates(now, boot);
+                }
+                self.buckets.handle_answers(&answers, &mut self.rates);
             }
             NodeMessage::Routes { index, routes } => {
                 self.leases.handle_routes(now, &routes);
@@ -610,6 +632,9 @@ impl Driver {
         let cells = (&mut self.leases, &mut self.rates);
         self.relay.pump(now, is_running, cells, &mut self.links);
         self.direct_reports.pump(now, is_running, &mut self.links);
+        let running = self.session.boot().filter(|_| is_running);
+        self.buckets
+            .pump(now, running, &self.leases, &mut self.links);
         if let Some(boot) = self.session.boot() {
             let is_empty = self.callers.is_empty() && self.seats.is_empty();
             self.catalog.ask_for_changes(now, is_empty, &mut self.links);
@@ -641,6 +666,7 @@ impl Driver {
         self.timeout = self.timeout.min(self.passes.due_at());
         self.timeout = self.timeout.min(self.relay.due_at());
         self.timeout = self.timeout.min(self.direct_reports.due_at());
+        self.timeout = self.timeout.min(self.buckets.due_at());
         let busy_tick = self.busy_tick.unwrap_or(now.plus_ms(BUSY_TICK_MS));
         self.busy_tick = self.is_waiting().then_some(busy_tick);
     }
@@ -741,7 +767,7 @@ impl Driver {
             stale_ms: self.cache.stale_ms(now),
             ready: self.cache.is_ready(now),
             principals: self.callers.registry().len(),
-            subjects: self.callers.registry().subjects(),
+            subjects: self.callers.registry().subjects() + self.callers.registry().counters(),
             resting: self.callers.idle_count(),
             hot: 0,
             accounts,

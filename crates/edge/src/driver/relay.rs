@@ -5,7 +5,7 @@
 //! extensions, so no repeat has an effect. The recent answers are kept as well, so that a repeat is
 //! answered like the first call.
 
-use super::calls::{Calls, ClusterCall, Question};
+use super::calls::{Calls, ClusterCall, ForAnyNode, Question};
 use super::leases::Leases;
 use super::links::Links;
 use super::rates::Rates;
@@ -40,7 +40,9 @@ impl Question for Relayed {
     fn number(&self) -> u64 {
         self.call
     }
+}
 
+impl ForAnyNode for Relayed {
     fn message(&self, waited_ms: u64) -> EdgeMessage {
         let mut message = self.clone();
         if let RelayBody::Ticket(report) = &mut message.body {

@@ -69,6 +69,11 @@ impl Edge {
                 )
             }
             Inquiry::Explain(caller, trial) => self.try_out(&identity_of(caller), &trial).await,
+            Inquiry::Namespaces => Finding::Namespaces(self.find_namespaces()),
+            Inquiry::Namespace(namespace) => Finding::Namespace(self.find_namespace(&namespace)),
+            Inquiry::Identifier(inquiry) => {
+                Finding::Identifier(self.find_identifier(&inquiry).await)
+            }
         }
     }
 

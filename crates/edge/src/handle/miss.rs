@@ -209,18 +209,24 @@ impl Edge {
                 }
             }
             Miss::WindowEnded(hash) => DriverRequest::Window { hash, wake },
-            Miss::Subject(hash, slot) => match wake {
-                Some(wake) => DriverRequest::Visit {
+            Miss::Subject(hash, slot) => match (wake, request.counter.cloned()) {
+                (Some(wake), Some(counter)) => DriverRequest::VisitCounter {
+                    hash,
+                    counter,
+                    slot,
+                    wake,
+                },
+                (Some(wake), None) => DriverRequest::Visit {
                     hash,
                     within: self.within(request),
                     slot,
                     wake,
                 },
                 // No units are leased for a user who may yet be refused a seat.
-                None if self.cache.has_seats(request) => {
+                (None, _) if self.cache.has_seats(request) => {
                     self.subject_request(request, hash, 0, None)
                 }
-                None => self.subject_request(request, hash, cost, None),
+                (None, _) => self.subject_request(request, hash, cost, None),
             },
             Miss::Seat(caller, intent) => self.seat_request(request, &caller, intent, wake),
             Miss::Quota { wants, .. } => DriverRequest::Want { wants, wake },

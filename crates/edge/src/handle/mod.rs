@@ -16,6 +16,7 @@ mod fake;
 mod in_flight;
 mod inquiries;
 mod interim;
+mod limit;
 mod llm;
 mod miss;
 mod next_step;
@@ -37,6 +38,7 @@ pub use decision::Decision;
 pub use fake::FakeEdge;
 pub use in_flight::InFlight;
 pub use interim::Interim;
+pub use limit::LimitCall;
 pub use report::ReportError;
 
 use crate::api::config::EdgeConfig;

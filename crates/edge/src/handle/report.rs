@@ -19,6 +19,7 @@ use tollgate_core::model::terms::REQUESTS;
 use tollgate_core::protocol::direct_report::{
     DIRECT_REPORT_BYTES_MAX, DirectRefusal, DirectReport, Receipt,
 };
+use tollgate_core::protocol::rules::Rule;
 
 /// Usage that is older than this is not counted against rates, which protect the present.
 const RECENT_MS: u64 = 60_000;
@@ -70,7 +71,7 @@ impl Call<'_> {
         time: Option<LedgerTime>,
     ) -> Result<(Decision, Option<Receipt>), ReportError> {
         let edge = self.edge;
-        let is_supported = || !edge.is_complete && !edge.cache.lacks_direct_reports();
+        let is_supported = || !edge.is_complete && !edge.cache.lacks(Rule::DirectReports);
         let is_direct = (idempotency_key.is_some() || time.is_some()) && is_supported();
         if time.is_some() && !is_direct {
             return Err(ReportError::Unsupported);

@@ -129,7 +129,7 @@ impl Edge {
                     if as_unavailable {
                         decision.outcome = self.outcome(Reason::Unavailable);
                     }
-                    self.cache.count(decision.reason());
+                    self.cache.count_check(request, decision.reason());
                     return (decision, Acquired::Nothing);
                 }
             }
@@ -170,7 +170,7 @@ impl Edge {
         {
             return (decision, Acquired::Nothing);
         }
-        self.cache.count(decision.reason());
+        self.cache.count_check(request, decision.reason());
         (decision, Acquired::Nothing)
     }
 
@@ -351,7 +351,7 @@ impl Edge {
         reason: Reason,
     ) -> Option<Decision> {
         let operation = attempt.operation;
-        if matches!(operation, Operation::Reserve(_)) {
+        if matches!(operation, Operation::Reserve(_)) || request.counter.is_some() {
             return None;
         }
         let decide = || self.decide_offline(request, attempt, reason);

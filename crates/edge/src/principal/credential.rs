@@ -130,6 +130,10 @@ impl HashKeys {
     /// Hashes an imported key, whose bits need not be random, or an identity.
     #[inline(never)]
     fn hash_of_other(&self, request: &Request<'_>) -> Hash {
+        if let Some(counter) = request.counter {
+            // The second hash keeps a credential that looks like the account from finding the counter.
+            return self.hash_of([self.bits(counter.account().as_str().as_bytes()), 0, 0]);
+        }
         let Some(identity) = request.identity() else {
             return Hash::of(self.bits(request.credential.as_bytes()));
         };

@@ -80,7 +80,7 @@ pub(crate) struct CompiledPlan {
     pub(crate) usages: Box<[UsageKind]>,
     /// The concurrency limits.
     pub(crate) permits: LimitMask,
-    /// The limits per user, address or attribute.
+    /// The limits per user, address or attribute, and those of the plain rate limiter.
     pub(crate) per_subject: LimitMask,
     /// The limits that refuse nothing.
     pub(crate) shadow: LimitMask,
@@ -146,7 +146,9 @@ impl CompiledPlan {
             rates: mask(&|limit| matches!(limit.allowance, Allowance::Rate(_))),
             permits: mask(&|limit| matches!(limit.allowance, Allowance::Permits(_))),
             per_subject: (0..stated.len())
-                .filter(|at| stated[*at].account.unnamed().is_some())
+                .filter(|at| {
+                    stated[*at].account.unnamed().is_some() || stated[*at].account.is_of_limiter()
+                })
                 .collect(),
             overage: mask(&|limit| limit.overage_cap > 0).without(shadow),
             fail_open: mask(&|limit| limit.on_unavailable != OnUnavailable::Deny),

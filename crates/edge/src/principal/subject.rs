@@ -25,6 +25,7 @@ pub(crate) const SUBJECTS_MAX: usize = if cfg!(test) { 2000 } else { 100_000 };
 pub(crate) struct Visitor {
     /// The principal of the credential, on whose usage cells the visitor counts. The visitor may be used
     /// only while the cache has this one, because the driver stops reading the cells of any other.
+    /// A counter of the plain rate limiter is its own host.
     pub(crate) host: Arc<CachedPrincipal>,
     pub(crate) principal: Arc<CachedPrincipal>,
 }

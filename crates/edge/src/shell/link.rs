@@ -66,6 +66,7 @@ impl Outbox {
             | EdgeMessage::Seats(_)
             | EdgeMessage::ManyNetworks(_)
             | EdgeMessage::Relay(_)
+            | EdgeMessage::Buckets(_)
             | EdgeMessage::DirectReport(_)
             | EdgeMessage::Estimates(_) => &self.lease,
             EdgeMessage::Report(_)

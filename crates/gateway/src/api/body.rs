@@ -88,19 +88,37 @@ pub(crate) async fn read<E>(
     headers: &HeaderMap,
     body: Body,
 ) -> Result<Bytes, Problem> {
+    read_up_to(BODY_BYTES_MAX, state, headers, body).await
+}
+
+/// Works like [`read`] for a body that may be larger. It then counts as several.
+pub(crate) async fn read_up_to<E>(
+    bytes_max: usize,
+    state: &AppState<E>,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Bytes, Problem> {
     let content_type = headers.get(header::CONTENT_TYPE);
     if !content_type.is_some_and(is_json) {
         return Err(problem::media_type(content_type));
     }
-    let Ok(_permit) = state.bodies.try_acquire() else {
+    let announced = http_body::Body::size_hint(&body)
+        .upper()
+        .and_then(|it| usize::try_from(it).ok());
+    let counts_as = announced
+        .unwrap_or(bytes_max)
+        .clamp(1, bytes_max)
+        .div_ceil(BODY_BYTES_MAX);
+    let Ok(_permit) = state
+        .bodies
+        .try_acquire_many(u32::try_from(counts_as).unwrap_or(u32::MAX))
+    else {
         return Err(problem::busy(BODIES_MAX, "request bodies"));
     };
-    let collected = Limited::new(body, BODY_BYTES_MAX).collect();
+    let collected = Limited::new(body, bytes_max).collect();
     match tokio::time::timeout(BODY_DEADLINE, collected).await {
         Ok(Ok(collected)) => Ok(collected.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => {
-            Err(problem::body_too_long(BODY_BYTES_MAX))
-        }
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(problem::body_too_long(bytes_max)),
         Ok(Err(_)) => Err(Problem::body_broken()),
         Err(_) => Err(Problem::body_too_slow(BODY_DEADLINE.as_secs())),
     }

@@ -111,6 +111,27 @@ pub(crate) async fn page<E: Checks>(State(state): State<Arc<AppState<E>>>) -> Me
             }),
         );
     }
+    let calls = state
+        .edge
+        .edge()
+        .map(Edge::limit_counts)
+        .unwrap_or_default();
+    if !calls.is_empty() {
+        page.counters(
+            "tollgate_limit_calls_total",
+            "Calls of the plain rate limiter, by namespace, rule and reason.",
+            calls.into_iter().map(|(namespace, rule, reason, count)| {
+                (
+                    vec![
+                        ("namespace", namespace),
+                        ("rule", rule),
+                        ("reason", reason.to_string()),
+                    ],
+                    count,
+                )
+            }),
+        );
+    }
     abuse_counters(&mut page, &state);
     if let Some(log) = &state.abuse.log {
         log.add_metrics(&mut page);

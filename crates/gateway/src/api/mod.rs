@@ -1,4 +1,4 @@
-//! The HTTP API of an edge: checks, reservations, entitlements, forward auth, health and metrics.
+//! The HTTP API of an edge: checks, reservations, the rate limiter, entitlements, forward auth, health and metrics.
 
 mod answer;
 mod body;
@@ -8,6 +8,7 @@ mod door;
 mod entitlements;
 mod forward_auth;
 mod health;
+pub(crate) mod limit;
 mod metrics;
 mod middleware;
 mod report;
@@ -55,6 +56,8 @@ pub(crate) struct AppState<E> {
     pub(crate) token_metrics: Arc<crate::guard::llm::TokenMetrics>,
     /// True if a check may name a license in place of a credential.
     pub(crate) allows_license_checks: bool,
+    /// True if the HTTP API serves the plain rate limiter.
+    pub(crate) allows_limits: bool,
     pub(crate) abuse: AbuseGuard,
     pub(crate) settlements: Arc<Settlements>,
     /// True while the proxy's certificate files cannot be used.
@@ -63,6 +66,8 @@ pub(crate) struct AppState<E> {
     connections: Option<Slots>,
     bodies: Semaphore,
     checks: Semaphore,
+    /// The calls of the plain rate limiter have room of their own, because they can wait for a minute.
+    pub(crate) limits: Semaphore,
     draining: AtomicBool,
 }
 
@@ -75,12 +80,14 @@ impl<E: Checks> AppState<E> {
             authenticator: Arc::default(),
             token_metrics: Arc::default(),
             allows_license_checks: false,
+            allows_limits: false,
             abuse: AbuseGuard::default(),
             proxy_reload_failed: Arc::default(),
             metrics: ApiMetrics::default(),
             connections,
             bodies: Semaphore::new(BODIES_MAX),
             checks: Semaphore::new(CHECKS_MAX),
+            limits: Semaphore::new(limit::CALLS_MAX),
             draining: AtomicBool::new(false),
         }
     }
@@ -172,6 +179,9 @@ pub(crate) fn service<E: Checks>(
         .route("/v1/settle", post(reserve::settle::<E>))
         .route("/v1/release", post(reserve::release::<E>))
         .route("/v1/extend", post(reserve::extend::<E>))
+        .route("/v1/limit", post(limit::limit::<E>))
+        .route("/v1/limit/reset", post(limit::reset::<E>))
+        .route("/v1/limit/refund", post(limit::refund::<E>))
         .route("/v1/entitlements", get(entitlements::entitlements::<E>))
         .route("/v1/auth/recheck", get(middleware::recheck::<E>))
         .route("/v1/auth/finish", post(middleware::finish::<E>))

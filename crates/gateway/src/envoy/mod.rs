@@ -1,7 +1,8 @@
 //! Envoy's external authorization service (`envoy.service.auth.v3`) and gRPC health checking.
 //!
-//! `settle.rs` has the service that learns how a request ended.
+//! `rate_limit.rs` has the rate limit service, through which `settle.rs` also learns how a request ended.
 
+mod rate_limit;
 mod settle;
 
 use crate::api::AppState;
@@ -20,7 +21,7 @@ use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_service_server::R
 use envoy_types::pb::google::protobuf::{Struct, Value, value::Kind};
 use envoy_types::pb::google::rpc;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
-use settle::SettleService;
+use rate_limit::RateLimiter;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +45,7 @@ const REQUEST_HEAD_BYTES_MAX: usize = 80 * 1024;
 const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 
 const SERVICE: &str = <AuthorizationServer<ExtAuthz> as NamedService>::NAME;
-const SETTLE_SERVICE: &str = <RateLimitServiceServer<SettleService> as NamedService>::NAME;
+const RATE_LIMIT_SERVICE: &str = <RateLimitServiceServer<RateLimiter> as NamedService>::NAME;
 
 /// The gRPC metadata with which Envoy promises to settle requests.
 const SETTLES: &str = "tollgate-settles";
@@ -68,11 +69,11 @@ pub(crate) async fn serve(
         state: state.clone(),
     });
     let authorization = authorization.max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let settlement = RateLimitServiceServer::new(SettleService(state.settlements.clone()))
+    let rate_limits = RateLimitServiceServer::new(RateLimiter(state.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let router = Router::new()
         .route_service(&format!("/{SERVICE}/{{method}}"), authorization)
-        .route_service(&format!("/{SETTLE_SERVICE}/{{method}}"), settlement)
+        .route_service(&format!("/{RATE_LIMIT_SERVICE}/{{method}}"), rate_limits)
         .route_service("/grpc.health.v1.Health/{method}", health)
         .fallback(async || {
             Status::unimplemented(format!("this port serves {SERVICE}"))
@@ -101,8 +102,8 @@ async fn report(reporter: &HealthReporter, is_serving: bool) {
     } else {
         ServingStatus::NotServing
     };
-    // The empty name stands for the whole server.
-    for service in ["", SERVICE] {
+    // The empty name stands for the whole server, and `ratelimit` is what envoyproxy/ratelimit calls itself.
+    for service in ["", SERVICE, RATE_LIMIT_SERVICE, "ratelimit"] {
         reporter.set_service_status(service, status).await;
     }
 }

@@ -7,17 +7,12 @@
 use crate::api::settlements::Settlements;
 use crate::guard::RunningRequest;
 use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_response::Code;
-use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_service_server::RateLimitService;
 use envoy_types::pb::envoy::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tonic::{Request, Response, Status};
 
 /// The domain of the rate limit filter in the recipe.
-const DOMAIN: &str = "tollgate-settle";
-
-/// The service that Envoy calls at the end of a stream.
-pub(super) struct SettleService(pub(super) Arc<Settlements>);
+pub(super) const DOMAIN: &str = "tollgate-settle";
 
 /// Keeps a request until Envoy settles it, and returns the metadata for the check's answer.
 /// `edge` is the address at which Envoy reached this edge.
@@ -38,26 +33,18 @@ pub(super) fn expect(
     ]
 }
 
-#[tonic::async_trait]
-impl RateLimitService for SettleService {
-    async fn should_rate_limit(
-        &self,
-        request: Request<RateLimitRequest>,
-    ) -> Result<Response<RateLimitResponse>, Status> {
-        let request = request.into_inner();
-        if request.domain != DOMAIN {
-            return Err(Status::invalid_argument(format!(
-                "this service only settles requests, in the domain `{DOMAIN}`"
-            )));
-        }
-        for descriptor in request.descriptors {
-            let entries = descriptor.entries.into_iter();
-            let entries = entries.map(|entry| (entry.key, entry.value)).collect();
-            self.0.settle_anywhere(entries).await;
-        }
-        Ok(Response::new(RateLimitResponse {
-            overall_code: Code::Ok.into(),
-            ..RateLimitResponse::default()
-        }))
+/// Handles the call that Envoy makes at the end of a stream.
+pub(super) async fn settle(
+    settlements: &Arc<Settlements>,
+    request: RateLimitRequest,
+) -> RateLimitResponse {
+    for descriptor in request.descriptors {
+        let entries = descriptor.entries.into_iter();
+        let entries = entries.map(|entry| (entry.key, entry.value)).collect();
+        settlements.settle_anywhere(entries).await;
+    }
+    RateLimitResponse {
+        overall_code: Code::Ok.into(),
+        ..RateLimitResponse::default()
     }
 }

@@ -264,6 +264,10 @@ impl Issuing {
         while let Some(shares) = self.divider.poll() {
             outbox.send_to_boot(shares.boot, Stream::Lease, NodeMessage::Shares(shares));
         }
+        while let Some((boot, answers)) = self.divider.poll_bucket_answers() {
+            // Only an edge of protocol 5 uses the buckets that these are about.
+            outbox.send_to_boot(boot, Stream::Lease, NodeMessage::Buckets(Tagged(answers)));
+        }
     }
 
     /// Continues to release slots. If the node is leaving, it releases all of them.

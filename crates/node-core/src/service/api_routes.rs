@@ -1,11 +1,11 @@
-//! Sends the catalog's routes and models to an edge.
+//! Sends the catalog's routes, models and namespaces to an edge.
 
 use tollgate_core::base::tagged::Tagged;
 use tollgate_core::catalog::Catalog;
 use tollgate_core::model::terms::ITEM_BYTES_MAX;
 use tollgate_core::protocol::message::{ApiRoutes, NodeMessage};
 use tollgate_core::protocol::needs::{can_decode_path_rules, can_decode_route};
-use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOL_4};
+use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_5};
 use tollgate_wire::frame::Class;
 
 /// The space for routes in one message.
@@ -63,6 +63,10 @@ pub(super) fn messages(catalog: &Catalog, protocol: u16) -> Vec<NodeMessage> {
     for model in models {
         make_room(&mut part, Tagged(&model).size_bytes());
         part.models.push(model);
+    }
+    for namespace in catalog.namespaces().filter(|_| protocol >= EDGE_PROTOCOL_5) {
+        make_room(&mut part, Tagged(namespace).size_bytes());
+        part.namespaces.push(namespace.clone());
     }
     parts.push(ApiRoutes {
         is_last: true,

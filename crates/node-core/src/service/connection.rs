@@ -317,6 +317,7 @@ pub(super) fn boot_of(message: &EdgeMessage) -> Option<Boot> {
         EdgeMessage::Held(held) => Some(held.boot),
         EdgeMessage::Demand(demand) => Some(demand.boot),
         EdgeMessage::Estimates(asks) => Some(asks.boot),
+        EdgeMessage::Buckets(calls) => Some(calls.boot),
         EdgeMessage::Report(report) | EdgeMessage::DatedReport(report, _) => Some(report.boot),
         _ => None,
     }
@@ -342,5 +343,6 @@ pub(super) fn name(message: &EdgeMessage) -> &'static str {
         EdgeMessage::Traffic(_) => "Traffic",
         EdgeMessage::Relay(_) => "Relay",
         EdgeMessage::DirectReport(_) => "DirectReport",
+        EdgeMessage::Buckets(_) => "Buckets",
     }
 }

@@ -13,6 +13,7 @@ use tollgate_core::base::tagged::Tagged;
 use tollgate_core::ledger::billing::direct::DirectStep;
 use tollgate_core::model::identity::Lookup;
 use tollgate_core::model::share::SHARE_LINES_MAX;
+use tollgate_core::protocol::buckets::BUCKET_CALLS_MAX;
 use tollgate_core::protocol::command::{Command, ManyNetworks, Reply};
 use tollgate_core::protocol::direct_report::{DIRECT_REPORT_BYTES_MAX, DirectReport};
 use tollgate_core::protocol::message::{
@@ -21,7 +22,9 @@ use tollgate_core::protocol::message::{
 };
 use tollgate_core::protocol::relay::{RELAYED_BYTES_MAX, RelayBody, Relayed};
 use tollgate_core::protocol::seats::{SEAT_ASKS_MAX, SeatAsk, SeatAsks};
-use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_FIRST};
+use tollgate_core::protocol::version::{
+    EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_5, EDGE_PROTOCOL_FIRST,
+};
 use tollgate_core::quota::issuer::ResolveLease;
 
 /// The maximum number of lines in one message, where each slot's part counts as one more. The
@@ -71,6 +74,7 @@ pub(super) fn admit(message: &EdgeMessage) -> Result<usize, Violation> {
         EdgeMessage::Lease(lease) => lines(lease.slots.iter().map(leased).sum())?,
         EdgeMessage::Demand(demand) => lines(demand.slots.iter().map(demanded).sum())?,
         EdgeMessage::Estimates(estimates) => lines(estimates.asks.len())?,
+        EdgeMessage::Buckets(calls) => at_most(calls.calls.len(), "calls", BUCKET_CALLS_MAX)?,
         EdgeMessage::Seats(seats) => at_most(seats.asks.len(), "questions", SEAT_ASKS_MAX)?,
         EdgeMessage::Relay(call) => {
             at_most(call.size_bytes(), "bytes", RELAYED_BYTES_MAX)? / LINE_BYTES
@@ -97,6 +101,7 @@ impl Connection {
         let needs = match message {
             EdgeMessage::Seats(_) | EdgeMessage::ManyNetworks(_) => EDGE_PROTOCOL_2,
             EdgeMessage::Relay(_) | EdgeMessage::DirectReport(_) => EDGE_PROTOCOL_4,
+            EdgeMessage::Buckets(_) => EDGE_PROTOCOL_5,
             _ => EDGE_PROTOCOL_FIRST,
         };
         if self.protocol() < needs {
@@ -120,6 +125,9 @@ impl Connection {
             }
             EdgeMessage::Estimates(asks) => {
                 cx.issuing.handle_estimates(now, view, &asks, cx.outbox);
+            }
+            EdgeMessage::Buckets(calls) => {
+                view.divide(|view| cx.issuing.divider.handle_bucket_calls(now, view, &calls));
             }
             EdgeMessage::Seats(seats) => self.take_seats(cx, seats.0.asks),
             EdgeMessage::ManyNetworks(report) => self.take_many_networks(cx, report.0),

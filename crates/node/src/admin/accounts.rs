@@ -44,7 +44,10 @@ pub(super) async fn accounts(
                 .accounts_after(from)
                 .take_while(|(account, _)| account.as_str().starts_with(prefix.as_str()))
                 .take(SLICE_ROWS)
-                .map(|(account, _)| (account.clone(), Some(account_row(ledger, account))))
+                .map(|(account, _)| {
+                    let row = (!account.is_of_limiter()).then(|| account_row(ledger, account));
+                    (account.clone(), row)
+                })
                 .collect::<Vec<_>>()
         };
         prefixes

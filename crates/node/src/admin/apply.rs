@@ -243,7 +243,10 @@ async fn dry_run(
     is_brief: bool,
 ) -> Result<(Revision, StepApplied), Problem> {
     let is_record = |item: &&Item| match item.view() {
-        ItemView::NoRoutes | ItemView::Model(_, None) | ItemView::Resource(_) => false,
+        ItemView::NoRoutes
+        | ItemView::Model(_, None)
+        | ItemView::Namespace(_, None)
+        | ItemView::Resource(_) => false,
         ItemView::Paths(rules) => !tollgate_core::base::tagged::is_default(&rules),
         ItemView::Credential(item) => !item.is_removal(),
         _ => true,

@@ -23,6 +23,7 @@ mod credentials;
 mod delivery;
 mod keys;
 mod latency;
+mod limiter;
 mod listings;
 mod lost;
 mod metrics;

@@ -13,7 +13,7 @@ use tollgate_wire::identity::{PeerIdentity, Role};
 
 /// Every administrative role may read everything.
 pub(super) const READING: &[AdminRole] = &[Viewer, Operator, Billing, Support, Admin];
-/// The roles that may manage keys and seats.
+/// The roles that may manage keys and seats, and reset an identifier of the plain rate limiter.
 pub(super) const KEYS: &[AdminRole] = &[Operator, Support, Admin];
 /// The roles that may manage customers and licenses, and create links to the portal.
 pub(super) const CUSTOMERS: &[AdminRole] = &[Support, Admin];

@@ -32,6 +32,7 @@ pub(super) fn all() -> Routes {
         .merge(super::access::routes())
         .merge(super::delivery::routes())
         .merge(super::backups::routes())
+        .merge(super::limiter::routes())
         .merge(only(roles::READING, super::support::routes()))
         .merge(only(roles::CUSTOMERS, super::portal::admin_routes()))
         .layer(middleware::map_response(problem::of_rejection))

@@ -128,7 +128,9 @@ impl Connections {
             M::Lease(_) | M::Recall(_) | M::Resolve(_) | M::ResolveWithShares(..) => {
                 &mut counts.dropped
             }
-            M::Standing(_) | M::Shares(_) | M::Estimates(_) | M::NoRoom(_) => &mut counts.dropped,
+            M::Standing(_) | M::Shares(_) | M::Estimates(_) | M::NoRoom(_) | M::Buckets(_) => {
+                &mut counts.dropped
+            }
             _ => &mut counts.unavailable,
         };
         let queue = self

@@ -13,7 +13,6 @@ use tollgate_core::base::tagged::Tagged;
 use tollgate_core::protocol::inquiry::{Finding, Inquiry, NODE};
 use tollgate_core::protocol::message::NodeMessage;
 use tollgate_core::protocol::relay::{RelayBody, Relayed};
-use tollgate_core::protocol::version::EDGE_PROTOCOL_4;
 
 /// How long an edge may take to answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -69,14 +68,14 @@ impl Directory {
         inquiry: &Inquiry,
         take: impl FnMut(Finding),
     ) -> usize {
-        let (connected, edges) = self.edges_to_ask();
+        let (connected, edges) = self.edges_to_ask(inquiry);
         self.ask_edges(&edges, inquiry, take).await;
         connected
     }
 
     /// Asks one edge after another until one answers.
     pub(crate) async fn ask_any_edge(&self, inquiry: &Inquiry) -> Option<Finding> {
-        let ((_, edges), mut found) = (self.edges_to_ask(), None);
+        let ((_, edges), mut found) = (self.edges_to_ask(inquiry), None);
         for edge in edges.chunks(1).take(TRIED_MAX) {
             self.ask_edges(edge, inquiry, |finding| found = Some(finding))
                 .await;
@@ -87,8 +86,8 @@ impl Directory {
         found
     }
 
-    /// The number of connected edges, and the newest connection of each that understands inquiries.
-    fn edges_to_ask(&self) -> (usize, Vec<(SessionId, SessionConnection)>) {
+    /// The number of connected edges, and the newest connection of each that understands the inquiry.
+    fn edges_to_ask(&self, inquiry: &Inquiry) -> (usize, Vec<(SessionId, SessionConnection)>) {
         let sessions = self.sessions();
         // A fenced edge is bound to session 0.
         let open = sessions
@@ -99,7 +98,7 @@ impl Directory {
             newest.len(),
             newest
                 .into_iter()
-                .filter(|(_, it)| it.protocol >= EDGE_PROTOCOL_4)
+                .filter(|(_, it)| it.protocol >= inquiry.edge_protocol())
                 .collect(),
         )
     }

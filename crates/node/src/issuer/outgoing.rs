@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::protocol::message::{
     LEASE_LINES_MAX, LeaseAnswer, NodeMessage, ResolveOutcome, SharesOutcome, SlotAnswer,
     SlotOutcome, SlotShares,
@@ -111,7 +112,10 @@ fn lines(message: &NodeMessage) -> usize {
             };
             limits + answer.lease.as_ref().map_or(0, leased)
         }
-        NodeMessage::ApiRoutes(part) => part.routes.len(),
+        NodeMessage::ApiRoutes(part) => {
+            part.routes.len() + Tagged(&part.namespaces).size_bytes() / LINE_BYTES
+        }
+        NodeMessage::Buckets(buckets) => buckets.answers.len() + buckets.refilled.len(),
         NodeMessage::Credentials(kinds) => kinds.size_bytes() / LINE_BYTES,
         NodeMessage::Estimates(answer) => answer.estimates.len(),
         NodeMessage::NoRoom(no_room) => no_room.accounts.len(),

@@ -23,6 +23,7 @@ pub mod import;
 pub mod init;
 pub mod inspect;
 pub mod key;
+pub mod limit;
 mod log_input;
 pub mod node;
 pub mod replay;

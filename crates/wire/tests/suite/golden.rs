@@ -202,6 +202,7 @@ fn api_routes() -> NodeMessage {
     NodeMessage::ApiRoutes(Tagged(tollgate_core::protocol::message::ApiRoutes {
         llm: [].into(),
         models: Vec::new(),
+        namespaces: Vec::new(),
         revision: Revision::default(),
         is_first: true,
         is_last: false,
@@ -650,6 +651,7 @@ fn what_edges_send() {
             EdgeMessage::Traffic(crate::golden_edge_usage::totals()),
             EdgeMessage::Relay(crate::golden_relay::messages().remove(0)),
             EdgeMessage::DirectReport(crate::golden_direct_reports::report()),
+            crate::golden_limiter::calls(),
         ],
     );
 }
@@ -757,6 +759,7 @@ fn what_nodes_send() {
             NodeMessage::DirectReport(crate::golden_direct_reports::counted()),
             crate::golden_estimates::with_lookup(),
             crate::golden_subjects::no_room(),
+            crate::golden_limiter::answers(),
         ],
     );
 }

@@ -120,8 +120,16 @@ pub(crate) fn records() -> Vec<(CatalogKey, CatalogRecord)> {
             K::Model("large".to_owned()),
             R::Model(Tagged(parsed(MODEL))),
         ),
+        (
+            K::Namespace(("login".to_owned(), 1)),
+            R::Namespace(Tagged(parsed(NAMESPACE))),
+        ),
     ]
 }
+
+const NAMESPACE: &str = r#"{"id": "login", "part": 1, "continues": true, "fails_open": true, "omits_headers": true, "rules": [
+    {"match": "*@example.com", "limit": {"limit": 50, "period": "15m", "burst": 5}, "shadow": true, "quota_mode": true},
+    {"descriptor": ["path=/a/*"], "shared": ["path"], "unlimited": true, "name": "a", "replaces": ["b"]}]}"#;
 
 const PATHS: &str = r#"{"trailing_slash": "same", "encoded_slash": "keep"}"#;
 
@@ -131,6 +139,7 @@ fn path_rules_keep_their_bytes() {
     let sent = ApiRoutes {
         llm: [].into(),
         models: Vec::new(),
+        namespaces: Vec::new(),
         revision: Default::default(),
         is_first: true,
         is_last: true,
@@ -201,6 +210,8 @@ fn tagged_items_keep_their_bytes() {
         TaggedItem::LlmRoute(route(), parsed(LLM)),
         TaggedItem::Model(parsed(MODEL)),
         TaggedItem::RemoveModel("large".to_owned()),
+        TaggedItem::Namespace(parsed(NAMESPACE)),
+        TaggedItem::RemoveNamespace("login".to_owned()),
     ] {
         let shown = format!("{item:?}");
         let kind = shown.split(|c: char| !c.is_alphanumeric()).next().unwrap();

@@ -9,6 +9,7 @@ mod golden_direct_reports;
 mod golden_edge_usage;
 mod golden_estimates;
 mod golden_licensing;
+mod golden_limiter;
 mod golden_losses;
 mod golden_records;
 mod golden_recovery;

@@ -49,6 +49,17 @@ impl Cluster {
             Some(|it| matches!(it, Wire::ToEdge(_, _, NodeMessage::DirectReport(_))));
     }
 
+    /// Loses the answers to calls that wait at a bucket or refill it, until [`Cluster::heal`].
+    pub fn lose_bucket_answers(&mut self) {
+        self.world.network.loses =
+            Some(|it| matches!(it, Wire::ToEdge(_, _, NodeMessage::Buckets(_))));
+    }
+
+    /// Starts a node that was killed.
+    pub fn revive_node(&mut self, node: usize) {
+        self.world.start_node(node);
+    }
+
     /// Cuts an edge off from the node that issues for a customer, until [`Cluster::heal`].
     pub fn cut_off_issuer(&mut self, edge: usize, customer: &str) {
         let (edge, node) = (Actor::Edge(edge), Actor::Node(self.issuer_of(customer)));

@@ -11,6 +11,7 @@ mod existing_api;
 mod fronts;
 mod http2_client;
 mod licensing;
+mod limiter;
 mod listeners;
 mod manual;
 mod metered;

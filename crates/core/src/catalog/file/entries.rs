@@ -32,6 +32,8 @@ macro_rules! catalog_entries {
                 routes: [Option<Vec<RouteEntry>>],
                 /// The models of an LLM API.
                 model: [Vec<ModelEntry>],
+                /// The namespaces of the plain rate limiter.
+                namespace: [Vec<NamespaceEntry>],
                 /// Plans.
                 plan: [Vec<PlanEntry>],
                 /// Customers.
@@ -334,6 +336,56 @@ macro_rules! catalog_entries {
                 limit_field: [String],
             }
             removable { remove }
+        }
+
+        $define! {
+            /// A namespace of the plain rate limiter in a catalog file.
+            NamespaceEntry,
+            fixed {
+                /// Its name in calls, or a domain of Envoy.
+                id,
+            }
+            required {}
+            optional {
+                /// What calls get during an outage: `deny` (the default) or `allow`.
+                on_unavailable: [String],
+                /// Whether the answers to Envoy add the `RateLimit-*` headers. The default is true.
+                headers: [bool],
+                /// Its rules. The first that matches applies.
+                rule: [Vec<RuleEntry>],
+            }
+            removable { remove }
+        }
+
+        $define! {
+            /// A rule of a namespace. It has either `match` or `descriptor`.
+            RuleEntry,
+            fixed {}
+            required {}
+            optional {
+                /// The identifiers that it applies to, where `*` stands for any run of characters.
+                r#match: [String],
+                /// The entries of one of Envoy's descriptors, each as `key` or as `key=pattern`.
+                descriptor: [Vec<String>],
+                /// The keys of the descriptor whose values all share one count.
+                shared: [Vec<String>],
+                /// The units of one period. Without a limit, that of the call applies.
+                limit: [u64],
+                /// The period, such as `15m` or `1d`.
+                period: [String],
+                /// The most units at once. The default is the limit.
+                burst: [u64],
+                /// If this is true, everything is allowed and nothing is counted.
+                unlimited: [bool],
+                /// If this is true, calls beyond the limit are counted in the metrics, but allowed.
+                shadow: [bool],
+                /// Its name in metrics and in `replaces`.
+                name: [String],
+                /// The names of the rules that do not apply to a request of Envoy which matches this one.
+                replaces: [Vec<String>],
+                /// If this is true, a request of Envoy is refused only when all its rules of this kind refuse it.
+                quota_mode: [bool],
+            }
         }
 
         $define! {

@@ -10,7 +10,7 @@
 use super::field::Field;
 use super::{
     CatalogFile, CustomerEntry, KeyEntry, LicenseEntry, LimitEntry, MeterEntry, ModelEntry,
-    OverrideEntry, PathsEntry, PlanEntry, RouteEntry, ScheduledEntry,
+    NamespaceEntry, OverrideEntry, PathsEntry, PlanEntry, RouteEntry, ScheduledEntry,
 };
 use crate::base::ids::Units;
 use crate::catalog::Catalog;
@@ -40,6 +40,7 @@ impl CatalogFile {
         }
         file.model
             .extend(catalog.models().map(|model| ModelEntry::of(model)));
+        file.namespace = NamespaceEntry::of(catalog.namespaces().map(|it| &**it));
         file.set_paths(catalog.path_rules());
         for plan in catalog.plans() {
             file.add_plan_with(plan, catalog.plan_terms(plan));

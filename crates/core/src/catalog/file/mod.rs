@@ -23,6 +23,7 @@ mod entries;
 mod export;
 pub mod field;
 mod imported_key;
+mod namespace;
 mod warnings;
 
 use crate::base::tagged::is_default;
@@ -36,6 +37,7 @@ use serde::{Deserialize, Serialize};
 macro_rules! untyped {
     (Vec<LimitEntry>) => { Vec<LimitEntry> };
     (Vec<OverrideEntry>) => { Vec<OverrideEntry> };
+    (Vec<RuleEntry>) => { Vec<RuleEntry> };
     (ScheduledEntry) => { Option<ScheduledEntry> };
     ($($other:tt)+) => { Option<Field> };
 }

@@ -40,7 +40,7 @@ impl UserAccountLimit {
             let windows = self.rows.entry(license).or_default();
             let count = windows.entry(window.into()).or_default();
             *count = count.saturating_add(1);
-            self.memory.add(account.customer(), SUBJECT_ROW_BYTES);
+            self.memory.add(account.budget_holder(), SUBJECT_ROW_BYTES);
         }
     }
 
@@ -50,7 +50,8 @@ impl UserAccountLimit {
             && let Some(windows) = self.rows.get_mut(license)
             && let Some(count) = windows.get_mut(window)
         {
-            self.memory.remove(account.customer(), SUBJECT_ROW_BYTES);
+            self.memory
+                .remove(account.budget_holder(), SUBJECT_ROW_BYTES);
             *count = count.saturating_sub(1);
             if *count == 0 {
                 windows.remove(window);
@@ -102,7 +103,7 @@ impl AccountLayer {
         let (counts, version) = (&self.user_accounts, self.cluster_version());
         account.names_a_caller()
             && (counts.is_full_for(account, version)
-                || !counts.memory.has_room(account.customer(), budget))
+                || !counts.memory.has_room(account.budget_holder(), budget))
             && !self.accounts.contains(account)
     }
 

@@ -108,6 +108,11 @@ impl AccountLayer {
 
     /// Writes off the lost units of a limit with `after_crash = "refund"`.
     fn refund(&mut self, account: &AccountId, units: Units) {
+        if account.is_of_limiter() {
+            // One crash can concern millions of these, and nobody pays for them.
+            self.write_off(account, units);
+            return;
+        }
         let Ok(principal) = Name::new("tollgate") else {
             unreachable!("this is a valid name");
         };

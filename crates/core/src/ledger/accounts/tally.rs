@@ -212,9 +212,13 @@ impl AccountLayer {
         let quota_left = tally.quota_left(tally.used(&row), terms);
         let uncovered = row.out.saturating_sub(quota_left);
         self.hold_credits(account, &mut tally, uncovered);
-        // Anybody can open accounts per address, and their events would displace all others.
-        let is_announced =
-            || !row.closed && !terms.shadow && account.parts().subject.per() != Per::Ip;
+        // Anybody can open accounts per address or of the limiter, and their events would displace all others.
+        let is_announced = || {
+            !row.closed
+                && !terms.shadow
+                && account.parts().subject.per() != Per::Ip
+                && !account.is_of_limiter()
+        };
         if reported.units() > 0 && is_announced() {
             self.announce(account, (&row, terms), &mut tally, had_overage);
         }

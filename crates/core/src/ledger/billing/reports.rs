@@ -11,6 +11,7 @@ use crate::catalog::history::{AsOf, Subscription};
 use crate::ledger::accounts::division::{Admitted, Beyond, Counted};
 use crate::model::account::Environment;
 use crate::model::catalog::LicenseStatus;
+use crate::model::limiter::LIMITER;
 use crate::planted::planted;
 use crate::protocol::command::{Report, ReportReply, SpentLine, UsageLine};
 use crate::protocol::report_date::{ReportDate, UsageItem};
@@ -133,6 +134,11 @@ impl BillingLayer {
         self.post_usage(session, line, happened, (Some(state), Some(beyond)));
     }
 
+    /// True for the usage of the plain rate limiter, which counts in its quota and nowhere else.
+    fn is_limiter_usage(&self, line: &UsageLine) -> bool {
+        line.key.as_str() == LIMITER && self.follows(Rule::Limiter)
+    }
+
     /// Counts and bills a usage line. `state` is known from cluster version 4 on, and `beyond` for an item.
     fn post_usage(
         &mut self,
@@ -141,6 +147,9 @@ impl BillingLayer {
         happened: LedgerTime,
         (state, beyond): (Option<Subscription>, Option<Beyond>),
     ) {
+        if self.is_limiter_usage(line) {
+            return;
+        }
         planted!(further_meters_billed_twice, {
             if line.meter.as_str() != crate::model::terms::REQUESTS {
                 self.count_usage(session, line, happened);

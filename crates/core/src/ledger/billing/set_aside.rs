@@ -4,6 +4,7 @@ use super::BillingLayer;
 use crate::base::ids::{Revision, SessionId};
 use crate::model::account::{AccountId, Name};
 use crate::model::key_details::license_key_id;
+use crate::model::limiter::LIMITER;
 use crate::model::problem::Problem;
 use crate::protocol::command::{SpentLine, UsageLine};
 use crate::protocol::report_date::UsageItem;
@@ -28,7 +29,8 @@ impl BillingLayer {
                 "some of this usage may be billed already: pass --unverified to bill it anyway",
             ));
         }
-        let mut usage = part.lines.iter().filter_map(SetAsideLine::usage);
+        let usage = part.lines.iter().filter_map(SetAsideLine::usage);
+        let mut usage = usage.filter(|it| it.key.as_str() != LIMITER);
         if let Some(unknown) =
             usage.find(|it| !import.skip_unknown && self.known_usage(it).is_none())
         {

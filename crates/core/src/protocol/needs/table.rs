@@ -14,6 +14,7 @@ use crate::model::catalog::{
 use crate::model::identity::{ProviderRecord, SignatureAlgorithm, Verifier};
 use crate::model::key_details::DeclaredCaller;
 use crate::model::labels::LabelOwner;
+use crate::model::limiter::namespace::{NamespacePart, NamespaceRule};
 use crate::model::llm::{LlmFormat, LlmRoute, Model, WhenShort};
 use crate::model::principal::{Principal, PrincipalLimit};
 use crate::model::rate::BURST_MAX;
@@ -118,6 +119,13 @@ fields! {
     Meter { id: any, unit: any }
     Model {
         id: any, aliases: any, feature: any, context: any, max_output: any, limit_field: any, cost: any,
+    }
+    NamespacePart {
+        id: any, part: any, continues: any, fails_open: any, omits_headers: any, rules: inner,
+    }
+    NamespaceRule {
+        pattern: any, descriptor: any, shared: any, limit: any, unlimited: any, shadow: any, name: any,
+        replaces: any, quota_mode: any,
     }
     LlmRoute { llm: inner, when_short: inner }
     Route {
@@ -230,6 +238,8 @@ variants! {
         Self::LlmRoute(route, llm) => V4.and(route.needs()).and(llm.needs()),
         Self::Model(model) => V4.and(model.needs()),
         Self::RemoveModel(_) => V4,
+        Self::Namespace(part) => CLUSTER_5.and(part.needs()),
+        Self::RemoveNamespace(_) => CLUSTER_5,
         Self::Paths(rules) => CLUSTER_4.and(rules.needs()),
         Self::Credential(item) => item.needs(),
         Self::Resource(item) => CLUSTER_3.and(item.needs()),

@@ -12,9 +12,12 @@
 //! [`super::targets`] computes how much each edge should have, and [`super::row`] tracks what it
 //! has.
 
+mod limiter;
+
 use super::asks::{CentralQueue, RETRY_MS};
 use super::bare::Bare;
 use super::contacts::EdgeContacts;
+use super::line::{Line, LineResults};
 use super::mode::{Mode, SATURATED_PER_HOUR_MIN};
 use super::refunds::Refunds;
 use super::row::{EdgeShare, SentShare};
@@ -24,7 +27,7 @@ use crate::base::ids::{AskNo, Boot, ContactNo, Rev, Units};
 use crate::base::time::Mono;
 use crate::ledger::Ledger;
 use crate::model::account::AccountId;
-use crate::model::rate::{Bucket, Rate};
+use crate::model::rate::{Bucket, Rate, parts_of};
 use crate::model::share::{Bound, DIVIDE_MS, Share};
 use crate::planted::planted;
 use crate::protocol::estimates::EstimateAsk;
@@ -78,6 +81,8 @@ pub(super) struct VisitResults {
     pub(super) told: Vec<(Boot, ContactNo, SentShare)>,
     /// Answers to asks.
     pub(super) answers: Vec<(Boot, AskAnswer)>,
+    /// What has happened in the line, if there is one.
+    pub(super) line: Option<LineResults>,
     /// The time of the next visit, or `None` if the allocation can be forgotten.
     pub(super) due: Option<Mono>,
 }
@@ -102,6 +107,8 @@ pub(super) struct Allocation {
     own: Bucket,
     rows: BTreeMap<Boot, EdgeShare>,
     asks: CentralQueue,
+    /// Only a bucket of the plain rate limiter has one, and only while calls wait there.
+    line: Option<Box<Line>>,
     pub(super) mode: Mode,
     /// See [`UNRECALLED_MS`].
     empty_until: Mono,
@@ -136,6 +143,7 @@ impl Allocation {
             own: Bucket::empty(since.unwrap_or(now), whole.refill, whole.cap),
             rows: BTreeMap::new(),
             asks: CentralQueue::default(),
+            line: None,
             mode: Mode::Shared,
             empty_until: since.unwrap_or(now).plus_ms(UNRECALLED_MS),
             cheap_until: Mono(0),
@@ -170,7 +178,9 @@ impl Allocation {
 
     /// True if no check waits, and no edge holds or wants a share.
     pub(super) fn is_quiet(&self, now: Mono) -> bool {
-        self.asks.is_empty() && self.rows.values().all(|row| row.needs_nothing(now))
+        self.asks.is_empty()
+            && self.line.is_none()
+            && self.rows.values().all(|row| row.needs_nothing(now))
     }
 
     /// Until when an edge waits for [its turn](super::turn), which a bare bucket would forget.
@@ -369,7 +379,7 @@ impl Allocation {
         // Edges report only their largest checks, so cheap ones are noticed only when they ask.
         if Mode::are_too_many(self.bound.whole(), ask.cost.max(1)) {
             self.cheap_until = now.plus_ms(CHEAP_MS);
-            if let Mode::Recalled(_) = self.mode {
+            if let (Mode::Recalled(_), None) = (self.mode, &self.line) {
                 (self.mode, self.divided_at) = (Mode::Shared, None);
                 self.tick.hurry(now);
             }
@@ -409,7 +419,7 @@ impl Allocation {
         if self.mode != Mode::Saturated || !self.rows.get(&boot).is_some_and(EdgeShare::holds) {
             sum.put_parts(now, self.own.parts(now));
         }
-        Some(sum.parts(now))
+        Some(sum.parts(now).saturating_sub(parts_of(self.claimed())))
     }
 
     /// The cost to size shares for. A check that can never pass counts as 1.
@@ -480,6 +490,7 @@ impl Allocation {
         let is_early = visit.is_beginning && matches!(self.bound, Bound::Rate { .. });
         let mut is_undecided = is_early;
         let next;
+        seen.line = self.serve_line(now, visit.gives && !visit.is_beginning);
         if visit.gives {
             self.recall(now, visit.contacts);
             // A share that grew now would take capacity from the central bucket without any of the
@@ -497,7 +508,7 @@ impl Allocation {
             is_undecided |= comes_back && now.since_ms(self.recalled_at) < RETRY_MS;
             (seen.answers, next) = self.asks.serve(
                 (now, more_comes),
-                self.bound.whole(),
+                (self.bound.whole(), self.claimed()),
                 &mut self.own,
                 &mut self.rows,
                 &mut self.served,
@@ -606,6 +617,9 @@ impl Allocation {
             Bound::Permits(permits) => targets::of_permits(permits, &askers),
             Bound::Rate { .. } => {
                 self.mode = self.mode.next(now, whole, &askers, now < self.cheap_until);
+                if self.line.is_some() {
+                    self.mode = Mode::Recalled(now.plus_ms(RETRY_MS));
+                }
                 if self.mode == Mode::Shared && self.keep_ample_shares(now, contacts) {
                     return;
                 }
@@ -622,7 +636,7 @@ impl Allocation {
         for (boot, row) in &mut self.rows {
             let part = if asks(boot, row) { parts.next() } else { None };
             // While no edge has demand, existing shares stay until their edges go silent.
-            let stays = askers.is_empty() && !row.is_quiet(now) && !is_over;
+            let stays = askers.is_empty() && !row.is_quiet(now) && !is_over && self.line.is_none();
             row.aim = if stays {
                 // A share of a saturated rate gives back the part that the issuer normally keeps.
                 let refill = self.mode.divided(row.share()).refill;
@@ -766,6 +780,7 @@ impl Allocation {
             moving,
             quiet.map(|at| at.max(soon)),
             self.turn_until(now),
+            (self.line.as_ref()).and_then(|line| line.next_visit(now, &mut self.own)),
         ];
         if let Some(next) = next.into_iter().flatten().min() {
             return Some(next);

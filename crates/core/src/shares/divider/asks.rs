@@ -25,6 +25,9 @@ const EDGE_ASKS_MAX: usize = ASKS_MAX * distance_factor(u64::MAX);
 /// The longest that a check waits, at its edge and here together. The rest of the edge's timeout is
 /// left for the round trip.
 pub const ASK_WAIT_MS: u64 = 200;
+/// The longest that a call of the plain rate limiter waits for the bucket to refill. Such a call says itself
+/// whether it wants to wait, and Envoy gives up after 20 ms.
+const PROMPT_WAIT_MS: u64 = 5;
 /// The retry delay for a check that can never pass under the current limit, which may be raised.
 pub(super) const RETRY_MS: u64 = 1000;
 
@@ -36,6 +39,8 @@ struct QueuedAsk {
     number: AskNo,
     cost: Units,
     until: Mono,
+    /// For a call of the plain rate limiter, the earlier time until which it waits for a refill.
+    prompt_until: Option<Mono>,
     /// True if the bucket had too few units when the check was first considered.
     lacked: bool,
 }
@@ -75,6 +80,7 @@ impl CentralQueue {
             cost: ask.cost.max(1),
             // Units granted after this would go to a check that has already timed out.
             until: now.plus_ms(ASK_WAIT_MS.saturating_sub(ask.waited_ms)),
+            prompt_until: (ask.account.is_of_limiter()).then(|| now.plus_ms(PROMPT_WAIT_MS)),
             lacked: false,
         };
         if self.waiting.len() >= ACCOUNT_ASKS_MAX {
@@ -108,18 +114,18 @@ impl CentralQueue {
             needed = needed.saturating_add(waiting.cost);
             waiting
                 .served_at(now, needed, own)
-                .is_none_or(|at| at > waiting.until)
+                .is_none_or(|at| at > waiting.refilled_by(now))
         });
         unserved.map(|waiting| waiting.boot)
     }
 
     /// Serves the checks that can be served now, refuses those that cannot be served in time, and
-    /// returns when to try again. `own` is the central bucket of the `whole` rate. While
+    /// returns when to try again. `own` is the central bucket of the `whole` rate, whose next units are `claimed` by others. While
     /// `more_comes` back from edges, no check is refused before it times out.
     pub(super) fn serve(
         &mut self,
         (now, more_comes): (Mono, bool),
-        whole: Share,
+        (whole, claimed): (Share, Units),
         own: &mut Bucket,
         rows: &mut BTreeMap<Boot, EdgeShare>,
         served: &mut u64,
@@ -127,7 +133,7 @@ impl CentralQueue {
         let mut answers = Vec::new();
         let mut kept = Vec::new();
         // The units that are promised to checks earlier in the order.
-        let mut ahead: Units = 0;
+        let mut ahead = claimed;
         let mut next = None;
         let mut order = AskOrder::new(std::mem::take(&mut self.waiting), rows);
         while let Some(mut waiting) = order.next(rows) {
@@ -150,7 +156,7 @@ impl CentralQueue {
                 .served_at(now, needed, own)
                 .map(|at| at.since_ms(now));
             match wait_ms {
-                Some(wait_ms) if now.plus_ms(wait_ms) <= waiting.until => {
+                Some(wait_ms) if now.plus_ms(wait_ms) <= waiting.refilled_by(now) => {
                     let at = now.plus_ms(wait_ms);
                     next = Some(next.map_or(at, |next: Mono| next.min(at)));
                     ahead = needed;
@@ -173,7 +179,8 @@ impl CentralQueue {
                         may_pass.then(|| whole.ms_until(now, waiting.cost))?
                     };
                     let retry_ms = wait_ms.or_else(of_whole).map_or(RETRY_MS, |wait_ms| {
-                        wait_ms.saturating_sub(ASK_WAIT_MS).max(1)
+                        let early_ms = waiting.prompt_until.map_or(ASK_WAIT_MS, |_| 0);
+                        wait_ms.saturating_sub(early_ms).max(1)
                     });
                     answers.push((waiting.boot, waiting.refused(retry_ms)));
                 }
@@ -242,6 +249,12 @@ impl QueuedAsk {
         wait_ms.map(|wait_ms| now.plus_ms(wait_ms))
     }
 
+    /// The latest time at which a refill still serves this check.
+    fn refilled_by(self, now: Mono) -> Mono {
+        self.prompt_until
+            .map_or(self.until, |at| at.max(now).min(self.until))
+    }
+
     fn passes(self) -> AskAnswer {
         AskAnswer {
             number: self.number,
@@ -300,7 +313,8 @@ mod tests {
         for step in 2..82 {
             let (now, edge) = (Mono(step * 500), step % 2);
             asks.push(now, Boot(edge), &ask(step));
-            let (answers, _) = asks.serve((now, false), whole, &mut own, &mut rows, &mut served);
+            let (answers, _) =
+                asks.serve((now, false), (whole, 0), &mut own, &mut rows, &mut served);
             passed[usize::from(edge == 1)] +=
                 answers.iter().filter(|it| it.1.retry_ms.is_none()).count();
         }
@@ -324,7 +338,7 @@ mod tests {
         };
         let now = Mono(3_600_000);
         let mut own = Bucket::empty(Mono(1), whole.refill, whole.cap);
-        let (answers, _) = asks.serve((now, false), whole, &mut own, &mut rows, &mut 1);
+        let (answers, _) = asks.serve((now, false), (whole, 0), &mut own, &mut rows, &mut 1);
         let order: Vec<u64> = answers.iter().map(|(_, answer)| answer.number.0).collect();
         assert_eq!(order, [0, 1, 3, 2, 4, 5]);
     }

@@ -6,6 +6,7 @@
 
 use super::refunds::Refunds;
 use crate::base::time::Mono;
+use crate::model::account::AccountId;
 use crate::model::rate::Bucket;
 use crate::model::share::Share;
 use crate::model::subject::SubjectHash;
@@ -14,6 +15,9 @@ use std::collections::BTreeMap;
 
 /// What a bare bucket counts as in the budget. It has 32 bytes, in a tree whose nodes are two thirds full.
 pub const BARE_BUCKET_BYTES: u64 = 56;
+/// What a rate with bare buckets counts as itself, if it is one of the plain rate limiter. Its callers can
+/// invent any number of those.
+const LIMITER_RATE_BYTES: u64 = 1024;
 /// The pause between two rounds of the sweep that forgets full buckets.
 const ROUND_PAUSE_MS: u64 = 1000;
 /// The pause between two steps of a round.
@@ -75,8 +79,12 @@ impl BareBuckets {
     }
 
     /// What the buckets count as in the budget.
-    pub(super) fn bytes(&self) -> u64 {
-        (self.len() as u64).saturating_mul(BARE_BUCKET_BYTES)
+    pub(super) fn bytes(&self, rate: &AccountId) -> u64 {
+        let is_invented = !self.buckets.is_empty() && rate.is_of_limiter();
+        let own = if is_invented { LIMITER_RATE_BYTES } else { 0 };
+        (self.len() as u64)
+            .saturating_mul(BARE_BUCKET_BYTES)
+            .saturating_add(own)
     }
 
     /// The bucket of a subject, unless it is full.

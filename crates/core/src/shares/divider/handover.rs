@@ -38,6 +38,9 @@ const NUMBERS_BYTES: usize = 32;
 /// The most quiet subjects in one command. Each takes up to 27 bytes, and usually 17.
 const COMMAND_SUBJECTS_MAX: usize = 1024;
 
+/// The most busy identifiers of the plain rate limiter that one slot hands over, and the most of its limits.
+const LIMITER_LINES_MAX: usize = 256;
+
 /// The buckets of lost slots that have not been proposed yet.
 #[derive(Default)]
 pub(super) struct ToHandOver {
@@ -59,6 +62,7 @@ impl ToHandOver {
         planted!(quiet_subjects_not_handed_over, {
             levels.subjects.clear();
         });
+        thin_out_limiter(&mut levels);
         let waiting = self.subjects.iter().map(|part| part.lines.len());
         let fits = waiting.fold(levels.subject_lines(), usize::saturating_add) <= SUBJECT_LINES_MAX;
         if levels.subject_lines() > 0 && !(fits && ledger.follows(Rule::HashedSubjects)) {
@@ -110,6 +114,26 @@ impl ToHandOver {
         }
         let subjects = self.subjects.pop_front()?;
         Some(Command::HandOverSubjects(Box::new(subjects)))
+    }
+}
+
+/// Keeps the limits that callers have invented from holding up the customers of their slot. A bucket of the
+/// plain rate limiter that is left out starts full.
+fn thin_out_limiter(levels: &mut Levels) {
+    let mut kept = 0..LIMITER_LINES_MAX;
+    levels
+        .lines
+        .retain(|line| !line.account.is_of_limiter() || kept.next().is_some());
+    let rates = levels
+        .subjects
+        .iter()
+        .filter(|(rate, _)| rate.is_of_limiter());
+    let mut rates: Vec<_> = rates
+        .map(|(rate, lines)| (lines.len(), rate.clone()))
+        .collect();
+    rates.sort_unstable();
+    for (_, rate) in rates.iter().rev().skip(LIMITER_LINES_MAX) {
+        levels.subjects.remove(rate);
     }
 }
 

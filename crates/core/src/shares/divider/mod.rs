@@ -27,6 +27,7 @@
 mod allocation;
 mod asks;
 mod bare;
+mod bucket_calls;
 mod contacts;
 mod epoch;
 mod estimates;
@@ -34,6 +35,7 @@ mod first_shares;
 mod follow;
 mod future_epoch;
 mod handover;
+mod line;
 mod liveness;
 mod mode;
 mod outbox;
@@ -47,6 +49,7 @@ mod turn;
 
 pub use asks::{ACCOUNT_ASKS_MAX, ASK_WAIT_MS};
 pub use bare::BARE_BUCKET_BYTES;
+pub use line::LINE_MAX;
 pub use subjects::ALLOCATION_BYTES;
 
 use crate::base::ids::{Boot, ContactNo, Epoch, NodeId, Revision, SessionId, Slot};
@@ -62,6 +65,7 @@ use crate::protocol::message::{
 };
 use crate::protocol::no_room::TurnedAway;
 use allocation::{Allocation, VisitInputs};
+use bucket_calls::BucketReplies;
 use contacts::EdgeContacts;
 use epoch::EpochState;
 use estimates::InUse;
@@ -147,6 +151,7 @@ pub struct Divider {
     in_use: InUse,
     timers: Timers,
     outbox: DividerOutbox,
+    replies: BucketReplies,
     routes_seen: Option<u64>,
     revision_seen: Revision,
     counts: DividerStats,
@@ -170,6 +175,7 @@ impl Divider {
             in_use: InUse::default(),
             timers: Timers::default(),
             outbox: DividerOutbox::default(),
+            replies: BucketReplies::new(),
             routes_seen: None,
             revision_seen: Revision::default(),
             counts: DividerStats::default(),
@@ -503,6 +509,10 @@ impl Divider {
         if allocation.mode != mode {
             self.counts.note(allocation.mode);
         }
+        if let Some(results) = seen.line {
+            let state = (allocation.lacking(now), allocation.edges().collect());
+            self.replies.add(now, account, results, state);
+        }
         let is_subject = account.names_a_caller();
         if !(is_subject && allocation.is_quiet(now) && self.make_bare(now, view, account)) {
             // An edge that stops wanting a subject's share may not say so.
@@ -518,6 +528,9 @@ impl Divider {
             self.outbox.lines(boot, place, contact).shares.push(line);
         }
         for (boot, answer) in seen.answers {
+            if answer.retry_ms.is_some() && account.is_of_limiter() {
+                self.replies.note_refusal(now, account, boot);
+            }
             self.answer(now, boot, place, answer);
         }
     }

@@ -51,27 +51,29 @@ impl Default for Subjects {
 
 impl Subjects {
     fn has_room(&self, account: &AccountId) -> bool {
-        self.all.has_room(account.customer(), self.budget)
+        self.all.has_room(account.budget_holder(), self.budget)
     }
 
     /// True if the subject of a rate may begin to have shares.
     pub(super) fn has_room_for_shares(&self, account: &AccountId) -> bool {
-        self.has_room(account) && (self.allocations).has_room(account.customer(), self.budget / 2)
+        self.has_room(account)
+            && (self.allocations).has_room(account.budget_holder(), self.budget / 2)
     }
 
     /// Counts a new allocation, if it is that of a subject.
     fn enter(&mut self, account: &AccountId) {
         if account.names_a_caller() {
-            self.all.add(account.customer(), ALLOCATION_BYTES);
-            self.allocations.add(account.customer(), ALLOCATION_BYTES);
+            self.all.add(account.budget_holder(), ALLOCATION_BYTES);
+            self.allocations
+                .add(account.budget_holder(), ALLOCATION_BYTES);
         }
     }
 
     /// Stops counting an allocation.
     pub(super) fn leave(&mut self, account: &AccountId) {
         if account.names_a_caller() {
-            self.all.remove(account.customer(), ALLOCATION_BYTES);
-            (self.allocations).remove(account.customer(), ALLOCATION_BYTES);
+            self.all.remove(account.budget_holder(), ALLOCATION_BYTES);
+            (self.allocations).remove(account.budget_holder(), ALLOCATION_BYTES);
         }
     }
 
@@ -82,12 +84,15 @@ impl Subjects {
         (rate, buckets): (&AccountId, &mut BareBuckets),
         change: impl FnOnce(&mut BareBuckets) -> R,
     ) -> R {
-        let before = buckets.bytes();
+        let before = buckets.bytes(rate);
         let result = change(buckets);
-        match buckets.bytes().checked_sub(before) {
+        match buckets.bytes(rate).checked_sub(before) {
             Some(0) => {}
-            Some(more) => self.all.add(rate.customer(), more),
-            None => (self.all).remove(rate.customer(), before.saturating_sub(buckets.bytes())),
+            Some(more) => self.all.add(rate.budget_holder(), more),
+            None => (self.all).remove(
+                rate.budget_holder(),
+                before.saturating_sub(buckets.bytes(rate)),
+            ),
         }
         if let Some(at) = buckets.next_sweep(now)
             && buckets
@@ -104,7 +109,7 @@ impl Subjects {
 
     /// Stops counting the bare buckets of a slot that has moved.
     pub(super) fn leave_all(&mut self, rate: AccountId, buckets: &BareBuckets) {
-        self.all.remove(rate.customer(), buckets.bytes());
+        self.all.remove(rate.budget_holder(), buckets.bytes(&rate));
         if let Some(due) = buckets.due {
             self.sweeps.remove(&(due, rate));
         }

@@ -315,6 +315,10 @@ impl AskQueue {
         }
     }
 
+    pub(super) fn forget_refusal(&mut self) {
+        (self.refused, self.most) = (Refused::all(Mono(0)), self.widest);
+    }
+
     /// Forgets everything, because the slot has a new issuer.
     pub(super) fn reset(&mut self) {
         *self = Self::new();

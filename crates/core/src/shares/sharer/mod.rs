@@ -336,6 +336,14 @@ impl<C: SharerCell> Sharer<C> {
         }
     }
 
+    /// Forgets the issuer's last refusal of an account, because its bucket was refilled.
+    pub fn handle_refilled(&mut self, account: &AccountId) {
+        let state = self.slots.get_mut(&account.slot());
+        if let Some(row) = state.and_then(|state| state.rows.get_mut(account)) {
+            row.ask_queue.forget_refusal();
+        }
+    }
+
     /// Handles a node's answer to a keepalive. `now` must be read after the answer was received.
     pub fn handle_standing(
         &mut self,

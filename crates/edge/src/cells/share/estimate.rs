@@ -13,7 +13,7 @@ use std::sync::{MutexGuard, PoisonError};
 use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::catalog::Pace;
-use tollgate_core::model::rate::{Bucket, Rate};
+use tollgate_core::model::rate::{Bucket, Rate, parts_of};
 use tollgate_core::model::share::Share;
 use tollgate_core::protocol::estimates::ESTIMATE_INTERVAL_MS;
 use tollgate_core::shares::divider::ASK_WAIT_MS;
@@ -143,11 +143,15 @@ impl ShareCell {
         self.word.is_shown.load(Ordering::Relaxed)
     }
 
-    /// Estimates what all edges together could admit now. `limit` is the burst or the permits.
-    pub(crate) fn remaining(&self, limit: Units) -> Units {
+    fn show(&self) {
         if !self.is_shown() {
             self.word.is_shown.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// Estimates what all edges together could admit now. `limit` is the burst or the permits.
+    pub(crate) fn remaining(&self, limit: Units) -> Units {
+        self.show();
         let mut rest = self.rest();
         if self.is_of_permits() {
             return limit.saturating_sub(self.own_units().saturating_add(rest.in_use));
@@ -156,6 +160,17 @@ impl ShareCell {
         let units = [own.share, own.credit, rest.bucket.units(clock::now())];
         let units = units.into_iter().fold(0, Units::saturating_add);
         units.saturating_sub(own.debt).min(limit)
+    }
+
+    /// Estimates what a rate lacks of its burst, in [parts](Bucket::parts) of a unit. A debt makes that more
+    /// than the burst.
+    pub(crate) fn lacking_parts(&self, burst: Units) -> u64 {
+        self.show();
+        let (mut rest, own) = (self.rest(), self.own());
+        let lacking = burst
+            .saturating_add(own.debt)
+            .saturating_sub(own.share.saturating_add(own.credit));
+        parts_of(lacking).saturating_sub(rest.bucket.parts(clock::now()))
     }
 
     /// True if all of these permits are in use, here or according to a recent estimate.

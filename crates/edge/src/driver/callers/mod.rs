@@ -4,6 +4,7 @@
 //! time without use (`idle.rs`), or from its credential if it is a user or an address
 //! (`subjects.rs`). It gets new accounts when a window ends (`windows.rs`).
 
+mod counters;
 mod guesses;
 mod idle;
 mod lookups;

@@ -7,7 +7,7 @@
 //!
 //! Subjects, which are the principals of single users and addresses, have their own eviction queue,
 //! so that they cannot evict a credential. They are also indexed by credential, so that they can
-//! follow its changes.
+//! follow its changes. The counters of the plain rate limiter have a third queue, and evict neither.
 
 use super::windows::Prepared;
 use crate::cache::counts::{Counts, Quiet};
@@ -44,6 +44,8 @@ pub(super) enum Origin {
         /// True if it was added for a check that cannot wait for its issuer.
         is_hurried: bool,
     },
+    /// It is a counter of the plain rate limiter.
+    Counter,
 }
 
 struct Metered {
@@ -66,7 +68,7 @@ struct CallerRecord {
     next: Option<Box<Prepared>>,
 }
 
-/// Selects one of the two eviction queues.
+/// Selects one of the eviction queues.
 type Queue = fn(&mut Registry) -> &mut BTreeMap<u64, Hash>;
 
 struct Retired {
@@ -86,6 +88,8 @@ pub(in crate::driver) struct Registry {
     turns: BTreeMap<u64, Hash>,
     /// The eviction queue of subjects.
     subject_turns: BTreeMap<u64, Hash>,
+    /// The eviction queue of counters.
+    counter_turns: BTreeMap<u64, Hash>,
     last_turn: u64,
     /// The subjects, by credential.
     within: BTreeSet<(Hash, Hash)>,
@@ -150,6 +154,11 @@ impl Registry {
         self.subject_turns.len()
     }
 
+    /// The number of counters.
+    pub(in crate::driver) fn counters(&self) -> usize {
+        self.counter_turns.len()
+    }
+
     /// The usage cells that `caller` takes over from the principal that it replaces. A cell counts under
     /// one caller only, so there are none if the terms or the windows differ.
     pub(super) fn meters(&self, hash: Hash, caller: &Caller) -> Vec<UsageRef> {
@@ -163,7 +172,7 @@ impl Registry {
     pub(super) fn presented(&self, hash: Hash) -> Option<&PresentedCredential> {
         match self.origin(hash)? {
             Origin::Presented(presented) => Some(presented),
-            Origin::Within { .. } => None,
+            Origin::Within { .. } | Origin::Counter => None,
         }
     }
 
@@ -205,6 +214,7 @@ impl Registry {
             Origin::Within { of, .. } => {
                 self.within.insert((*of, hash));
             }
+            Origin::Counter => {}
         }
         self.records.insert(
             hash,
@@ -338,9 +348,16 @@ impl Registry {
         self.unused(now, |registry| &mut registry.subject_turns)
     }
 
-    /// A subject that was last examined [`SUBJECT_IDLE_MS`] ago.
+    /// Chooses a counter to evict.
+    pub(super) fn counter_to_forget(&mut self, now: Mono) -> Option<Hash> {
+        self.unused(now, |registry| &mut registry.counter_turns)
+    }
+
+    /// A subject or a counter that was last examined [`SUBJECT_IDLE_MS`] ago.
     pub(super) fn subject_due(&mut self, now: Mono) -> Option<Hash> {
         let due = self.due(now, SUBJECT_IDLE_MS, |registry| &mut registry.subject_turns);
+        let due =
+            due.or_else(|| self.due(now, SUBJECT_IDLE_MS, |registry| &mut registry.counter_turns));
         due.map(|(hash, _)| hash)
     }
 
@@ -394,6 +411,7 @@ impl Registry {
         match origin {
             Origin::Presented(_) => &mut self.turns,
             Origin::Within { .. } => &mut self.subject_turns,
+            Origin::Counter => &mut self.counter_turns,
         }
     }
 

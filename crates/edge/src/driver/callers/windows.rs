@@ -161,7 +161,7 @@ impl Callers {
     /// its subjects too.
     fn end_caller(&mut self, cx: &Context<'_>, hash: Hash, origin: &Origin, ending: Ending) {
         let credential = match origin {
-            Origin::Presented(_) => hash,
+            Origin::Presented(_) | Origin::Counter => hash,
             Origin::Within { of, .. } => *of,
         };
         let reason = match ending {

@@ -192,7 +192,10 @@ impl CatalogView {
 
     fn update_cache(&mut self) {
         match self.routes.take_due(self.acted()) {
-            Ok(Some(router)) => self.cache.set_routes(router),
+            Ok(Some((router, namespaces))) => {
+                self.cache.set_routes(router);
+                self.cache.namespaces.store(Arc::new(namespaces));
+            }
             Ok(None) => {}
             Err(Unusable) => self.refuse_routes(),
         }

@@ -25,6 +25,7 @@ use tollgate_core::base::ids::Units;
 use tollgate_core::base::time::{LedgerTime, Mono};
 use tollgate_core::model::account::AccountId;
 use tollgate_core::model::catalog::Allowance;
+use tollgate_core::model::limiter::LIMITER;
 use tollgate_core::model::share::BEAT_MS;
 use tollgate_core::protocol::report_date::QUARTER_MS;
 use tollgate_core::protocol::version::CLUSTER_VERSION_FIRST;
@@ -112,6 +113,10 @@ impl Sources<'_> {
         let date = self.date.unwrap_or_default();
         let date = LedgerTime(date.0.saturating_sub(now.since_ms(self.cells_at)));
         let mut add = |caller: &Caller, usage: &Usage, admitted: LedgerTime| {
+            if caller.key.as_str() == LIMITER && caller.plan.quotas.is_empty() {
+                // The ledger has no use for what a bucket of the plain rate limiter has admitted.
+                return;
+            }
             let mut item = caller.item(usage, admitted);
             item.spent.retain(|line| !self.leases.had_no_room(line));
             item.spent

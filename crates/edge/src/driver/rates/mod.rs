@@ -163,6 +163,14 @@ impl Rates {
         }
     }
 
+    /// Handles an issuer's word that it has refilled a bucket.
+    pub(super) fn handle_refilled(&mut self, account: &AccountId, is_reset: bool) {
+        self.sharer
+            .cell(account)
+            .inspect(|cell| cell.note_refill(is_reset));
+        self.sharer.handle_refilled(account);
+    }
+
     /// Wakes the check that has waited longest for a permit that was just released.
     pub(super) fn handle_released(&mut self, account: &AccountId) {
         let mut waiting = self

@@ -76,6 +76,7 @@ const CONSOLE: Files = embed![
     "pages/keys.js",
     "pages/license-forms.js",
     "pages/license.js",
+    "pages/limits.js",
     "pages/overview.js",
     "pages/plans.js",
     "pages/search.js",

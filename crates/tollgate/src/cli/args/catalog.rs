@@ -60,6 +60,17 @@ pub enum ImportCommand {
         #[arg(long)]
         base_path: Option<String>,
     },
+    /// Print the files of envoyproxy/ratelimit as a catalog file. Each domain becomes a namespace.
+    ///
+    /// A field whose effect cannot be kept is refused by its name.
+    Envoy {
+        /// The files, in YAML.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+        /// Join the files of one domain, as `MERGE_DOMAIN_CONFIG` does.
+        #[arg(long)]
+        merge: bool,
+    },
 }
 
 /// The subcommands of `key`.

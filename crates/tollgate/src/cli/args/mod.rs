@@ -14,6 +14,7 @@ mod deploy;
 mod duration;
 mod explain;
 mod ledger;
+mod limit;
 mod resources;
 mod seat;
 mod statement;
@@ -44,6 +45,7 @@ pub use deploy::{
 pub use duration::Overlap;
 pub use explain::Explain;
 pub use ledger::{AccountsArgs, Audit, UsageArgs, WriteOffArgs};
+pub use limit::{IdentifierArgs, LimitCommand};
 pub use resources::{
     CustomerCommand, CustomerFields, LicenseCommand, LicenseFields, PlanCommand, PlanFields,
     ResourceChange, ResourceId, SignupArgs,
@@ -155,6 +157,12 @@ pub enum CliCommand {
         /// The subcommand to run.
         #[command(subcommand)]
         command: KeyCommand,
+    },
+    /// Show or reset what an identifier has left in the plain rate limiter.
+    Limit {
+        /// The subcommand to run.
+        #[command(subcommand)]
+        command: LimitCommand,
     },
     /// List, assign or release the seats of licenses.
     Seat {

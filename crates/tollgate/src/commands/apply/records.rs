@@ -258,6 +258,7 @@ impl RecordsBuilder {
         }
         all.meter.extend(entries.meter);
         all.model.extend(entries.model);
+        all.namespace.extend(entries.namespace);
         all.plan.extend(entries.plan);
         all.identity_provider.extend(entries.identity_provider);
         if let Some(routes) = entries.routes {

@@ -51,6 +51,7 @@ impl Settings {
         let http = section(&mut table, "http").map_err(|error| wrong(&error))?;
         let drain_timeout = format!("{}s", super::DRAIN_TIMEOUT.as_secs());
         http.entry("drain_timeout").or_insert(drain_timeout.into());
+        http.entry("allow_limits").or_insert(true.into());
 
         let proxy = section(&mut table, "proxy").map_err(|error| wrong(&error))?;
         proxy.extend((args.upstream.clone()).map(|url| ("upstream".to_owned(), url.into())));

@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::mem::take;
 use tollgate_api::catalog::{ModelList, RoutePage};
+use tollgate_api::limiter::NamespaceList;
 use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::catalog::Plan;
@@ -193,6 +194,11 @@ async fn read(
         // A node of release 0.2.0 has no models.
         Err(failure) if failure.status == Some(404) => {}
         list => file.model = list?.models,
+    }
+    match node.get::<NamespaceList>("/admin/v1/namespaces").await {
+        // A node of release 0.3.0 has no namespaces.
+        Err(failure) if failure.status == Some(404) => {}
+        list => file.namespace = list?.namespaces,
     }
     match node.get::<RoutePage>("/admin/v1/routes?limit=1").await {
         // A node of release 0.1.0 has no routes.

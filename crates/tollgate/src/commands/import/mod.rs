@@ -1,5 +1,7 @@
-//! `tollgate import openapi`: prints the routes and scopes of an OpenAPI document as a catalog file.
+//! `tollgate import`: prints the routes and scopes of an OpenAPI document, or the files of Envoy's rate limit
+//! service, as a catalog file.
 
+mod envoy;
 mod openapi;
 mod route_table;
 mod yaml;
@@ -27,13 +29,22 @@ type Notes = BTreeSet<String>;
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if the file cannot be read or is not an OpenAPI 3 or Swagger 2.0 document with operations.
+/// Fails if a file cannot be read or converted.
 pub fn run(format: OutputFormat, command: &ImportCommand) -> Result<(), Failure> {
-    let ImportCommand::Openapi {
-        file: path,
-        base_path,
-    } = command;
-    let converted = read(path).and_then(|text| convert(&text, base_path.as_deref()));
+    match command {
+        ImportCommand::Openapi { file, base_path } => {
+            import_openapi(format, file, base_path.as_deref())
+        }
+        ImportCommand::Envoy { files, merge } => envoy::import(format, files, *merge),
+    }
+}
+
+fn import_openapi(
+    format: OutputFormat,
+    path: &Path,
+    base_path: Option<&str>,
+) -> Result<(), Failure> {
+    let converted = read(path).and_then(|text| convert(&text, base_path));
     let (file, notes) = converted
         .map_err(|why| Failure::usage(format!("{}: {}", path.display(), one_line(&why))))?;
     let text = written(&file, &notes)?;

@@ -3,6 +3,7 @@
 mod credentials;
 mod labels;
 mod model;
+mod namespace;
 mod plan;
 mod route;
 mod schedule;
@@ -96,6 +97,7 @@ impl CatalogFile {
         for (at, model) in self.model.iter().enumerate() {
             items.extend(check.model(&format!("model[{at}]"), model));
         }
+        items.extend(check.namespaces(&self.namespace));
         // Routes come before plans, because the default burst of a throttle depends on them.
         if let Some(routes) = &self.routes {
             items.extend(check.routes(routes));

@@ -10,6 +10,7 @@ use crate::base::number::{self, NumberError};
 use crate::base::time::LedgerTime;
 use crate::catalog::file::field::Field;
 use crate::model::account::{NAME_BYTES_MAX, Name, NameError};
+use crate::model::limiter::LIMITER;
 use crate::model::problem::{Problem, nearest};
 use crate::protocol::admin::Item;
 use std::collections::BTreeMap;
@@ -40,6 +41,10 @@ impl Check {
             "customer" | "license" => self.external_id(format!("{path}.id"), field)?,
             _ => self.name(format!("{path}.id"), field)?,
         };
+        if kind == "license" && id.as_str() == LIMITER {
+            let help = "this id is reserved for the plain rate limiter";
+            self.refuse(format!("{path}.id"), field, "another id", help);
+        }
         match self.ids.insert((kind, id.clone()), path.to_owned()) {
             None => Some(id),
             Some(first) => {

@@ -71,9 +71,11 @@ fn of_items(items: &[Item]) -> ResourceKinds {
     let of_item = |item: &Item| {
         Some(match item.view() {
             ItemView::Plan(_) | ItemView::Meter(_) => Kind::Plans,
-            ItemView::Route(..) | ItemView::NoRoutes | ItemView::Paths(_) | ItemView::Model(..) => {
-                Kind::Routes
-            }
+            ItemView::Route(..)
+            | ItemView::NoRoutes
+            | ItemView::Paths(_)
+            | ItemView::Model(..)
+            | ItemView::Namespace(..) => Kind::Routes,
             ItemView::Customer(..) => Kind::Customers,
             ItemView::License(_) => Kind::Licenses,
             ItemView::Key(_) => Kind::Keys,
@@ -106,7 +108,7 @@ pub(super) fn may_be(resource: &str, kind: Kind) -> bool {
     match resource.split('/').next() {
         Some("plan" | "meter") => kind == Kind::Plans,
         Some("sink" | "webhook") => kind == Kind::Delivery,
-        Some("route" | "paths" | "model") => kind == Kind::Routes,
+        Some("route" | "paths" | "model" | "namespace") => kind == Kind::Routes,
         Some("customer") => kind == Kind::Customers,
         Some("license") => kind == Kind::Licenses,
         Some("key" | "oauth_client" | "signing_key" | "anonymous") => kind == Kind::Keys,

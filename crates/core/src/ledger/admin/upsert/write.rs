@@ -75,7 +75,11 @@ fn order(item: &ItemView<'_>) -> u8 {
         ItemView::Customer(..) => 2,
         ItemView::License(_) => 3,
         ItemView::Key(_) => 4,
-        ItemView::Route(..) | ItemView::NoRoutes | ItemView::Paths(_) | ItemView::Model(..) => 5,
+        ItemView::Route(..)
+        | ItemView::NoRoutes
+        | ItemView::Paths(_)
+        | ItemView::Model(..)
+        | ItemView::Namespace(..) => 5,
         ItemView::Credential(_) => 6,
     }
 }
@@ -120,6 +124,7 @@ impl<'a> CatalogWriter<'a> {
                 self.routes.get_or_insert_default();
             }
             ItemView::Model(id, model) => self.model(id, model),
+            ItemView::Namespace(id, part) => self.namespace(id, part),
             ItemView::Paths(rules) => self.paths(rules),
             ItemView::Plan(plan) => self.plan(plan),
             ItemView::Customer(id, calendar) => {

@@ -10,6 +10,7 @@ import { clusterPage } from './pages/cluster.js';
 import { customerPage, customersPage } from './pages/customers.js';
 import { keysPage } from './pages/keys.js';
 import { licensePage } from './pages/license.js';
+import { limitsPage, namespacePage } from './pages/limits.js';
 import { overviewPage } from './pages/overview.js';
 import { plansPage, routesPage } from './pages/plans.js';
 import { forgetSearch, searchBar, searchPage } from './pages/search.js';
@@ -39,6 +40,8 @@ const PAGES = new Map([
   ['search', ['search', searchPage]],
   ['plans', ['plans', plansPage]],
   ['routes', ['routes', routesPage]],
+  ['limits', ['limits', limitsPage]],
+  ['limits/*', ['limits', namespacePage]],
   ['approvals', ['approvals', approvalsPage]],
   ['audit', ['audit', auditPage]],
   ['cluster', ['cluster', clusterPage]],

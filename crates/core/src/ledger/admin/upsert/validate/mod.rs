@@ -5,6 +5,7 @@
 
 mod credentials;
 mod licenses;
+mod limiter;
 mod models;
 mod plans;
 mod routes;
@@ -86,7 +87,10 @@ pub(super) fn validate(
             ItemView::Meter(meter) => validator.meters.insert(&meter.id),
             ItemView::Route(route, _) => validator.routes.insert(&route.id, route).is_none(),
             ItemView::Model(id, model) => validator.models.insert(id, model).is_none(),
-            ItemView::NoRoutes | ItemView::Paths(_) | ItemView::Resource(_) => true,
+            ItemView::NoRoutes
+            | ItemView::Namespace(..)
+            | ItemView::Paths(_)
+            | ItemView::Resource(_) => true,
             ItemView::Credential(item) => {
                 validator.credentials.insert(item.field(), item).is_none()
             }
@@ -130,10 +134,12 @@ pub(super) fn validate(
             | ItemView::Resource(_)
             | ItemView::Paths(_)
             | ItemView::Model(..)
+            | ItemView::Namespace(..)
             | ItemView::NoRoutes => {}
         }
     }
     validator.schedules(items, now);
+    validator.limiter(items);
     if catalog.has_licensing() {
         validator.licensing_model(items);
     }

@@ -1,8 +1,9 @@
-//! Writes the records that edges get together: routes, models and the rules for paths.
+//! Writes the records that edges get together: routes, models, namespaces and the rules for paths.
 
 use super::CatalogWriter;
 use crate::catalog::Catalog;
 use crate::model::account::Name;
+use crate::model::limiter::namespace::NamespacePart;
 use crate::model::llm::{LlmRoute, Model};
 use crate::model::routes::{PathRules, Route};
 use serde_json::{Value, json};
@@ -44,6 +45,33 @@ impl CatalogWriter<'_> {
             self.append_audit_entry(before, after, format!("model/{id}"));
             let catalog = &mut self.ledger.catalog;
             catalog.set_model(id.to_owned(), model.cloned().map(Arc::new));
+            catalog.routes_changed(self.revision.index, catalog.path_rules());
+        }
+    }
+
+    /// Writes a part of a namespace, or removes all of them. The last part removes those after it.
+    pub(super) fn namespace(&mut self, id: &str, stated: Option<&NamespacePart>) {
+        let first = stated.map_or(0, |it| it.part);
+        let known = self.ledger.catalog.namespace(id).map(|it| it.part);
+        let ended = known.filter(|part| *part > first && stated.is_none_or(|it| !it.continues));
+        let ended: Vec<_> = ended.map(|part| (part, None)).collect();
+        for (number, after) in std::iter::once((first, stated)).chain(ended) {
+            let before = self
+                .ledger
+                .catalog
+                .namespace(id)
+                .find(|it| it.part == number);
+            if before == after {
+                continue;
+            }
+            let resource = match number {
+                0 => format!("namespace/{id}"),
+                _ => format!("namespace/{id}#{number}"),
+            };
+            let [shown_before, shown_after] = [before, after].map(|it| it.map(|it| json!(it)));
+            self.append_audit_entry(shown_before, shown_after, resource);
+            let catalog = &mut self.ledger.catalog;
+            catalog.set_namespace_part((id.to_owned(), number), after.cloned().map(Arc::new));
             catalog.routes_changed(self.revision.index, catalog.path_rules());
         }
     }

@@ -240,3 +240,17 @@ export interface Status {
   alarms: Record<string, number>;
   disk: { free_bytes: number | null; total_bytes: number | null };
 }
+
+export interface StatedLimit { limit: number; period: string; burst?: number }
+
+export interface NamespaceRule extends Partial<StatedLimit> {
+  match?: string; descriptor?: string[]; name?: string; unlimited?: boolean; shadow?: boolean;
+}
+
+export interface Namespace { id: string; on_unavailable?: string; rule?: NamespaceRule[] }
+
+export interface LimitCalls { name: string; reasons: Record<string, number> }
+
+export interface RefusedIdentifier { identifier: string; limit: StatedLimit; can_reset: boolean; time_ms: number; count: number }
+
+export interface LimitTraffic { calls: LimitCalls[]; refused: RefusedIdentifier[]; edges: number; edges_answered: number }

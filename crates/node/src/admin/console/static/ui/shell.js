@@ -15,7 +15,7 @@ const THEME_ITEM = 'tollgate.theme';
 /** @type {[heading: string, entries: [section: IconName, text: string][]][]} */
 const NAVIGATION = [
   ['', [['overview', 'Overview'], ['customers', 'Customers'], ['keys', 'Keys'], ['billing', 'Billing']]],
-  ['Catalog', [['plans', 'Plans'], ['routes', 'Routes']]],
+  ['Catalog', [['plans', 'Plans'], ['routes', 'Routes'], ['limits', 'Rate limiter']]],
   ['Operations', [['approvals', 'Approvals'], ['audit', 'Audit log'], ['cluster', 'Cluster']]],
 ];
 
