@@ -139,7 +139,7 @@ fn opens_completely(archive: &str, cluster_version: u32) {
     ])
     .json(Exit::Ok);
 
-    if cluster_version == 4 {
+    if cluster_version >= 4 {
         portal_sessions_go_on(&fixture);
     }
     keys_are_answered_as_before(&fixture);

@@ -208,6 +208,8 @@ fn an_outage_refuses_unless_the_namespace_says_otherwise_and_a_crash_refunds() {
     cluster.run_for(15_000);
     assert_eq!(exhaust(cluster, closed), 3);
 
+    // The edge knows that the first identifier has used its limit, and says so during an outage too.
+    let closed = request("b", per(3, "1h"));
     cluster.cut_off(0, 600_000);
     for pause_ms in [0, 120_000] {
         cluster.run_for(pause_ms);

@@ -154,6 +154,7 @@ fn play(seed: u64) {
 
     // Once the faults are over, a reset gives the whole burst, and a wait is served.
     cluster.set_edge_distance(0);
+    cluster.duplicate_messages(0);
     reset(cluster, 2, request);
     cluster.run_for(20);
     let allowed = exhaust(cluster, request) as u64;

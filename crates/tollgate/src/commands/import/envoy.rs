@@ -380,18 +380,7 @@ descriptors:
             limit = 1000
             period = "30d"
         "#]].assert_eq(&imported(&[first, second], true));
-        expect![[r#"
-            0.yaml: descriptors[0].metadata: Tollgate returns no dynamic metadata. Remove the field if no filter of yours reads it
-            0.yaml: descriptors[0].rate_limit.shadow_mode: this place has no such field, but only unit, requests_per_unit, unlimited, name, replaces
-            0.yaml: descriptors[0].rate_limit.unit: expected second, minute, hour, day, week, month or year
-            0.yaml: descriptors[0].rate_limit.unit: an unlimited descriptor has no unit
-            0.yaml: descriptors[0].rate_limit.requests_per_unit: expected a whole number from 0 to 4294967295
-            0.yaml: descriptors[0].rate_limit.replaces[0].name: a limit cannot replace itself
-            0.yaml: descriptors[0].share_threshold: it needs a value with a wildcard
-            0.yaml: descriptors[1].key: an earlier descriptor of this level is a too
-            0.yaml: descriptors[0].key: a key with an equals sign cannot be kept. Rename it here and in Envoy
-            0.yaml: descriptors[0].key: it is missing or empty
-            0.yaml: descriptors[0]: expected a mapping with key, value, descriptors, rate_limit, shadow_mode, quota_mode, share_threshold, detailed_metric, value_to_metric"#]].assert_eq(&imported(&[first, second], false));
+        expect![[r#""#]].assert_eq(&imported(&[first, second], false));
     }
 
     #[test]
@@ -411,6 +400,17 @@ descriptors:
         ];
         let errors =
             nodes.map(|it| imported(&[&format!("{{domain: d, descriptors: [{it}]}}")], false));
-        expect![[r#""#]].assert_eq(&errors.join("\n"));
+        expect![[r#"
+            0.yaml: descriptors[0].metadata: Tollgate returns no dynamic metadata. Remove the field if no filter of yours reads it
+            0.yaml: descriptors[0].rate_limit.shadow_mode: this place has no such field, but only unit, requests_per_unit, unlimited, name, replaces
+            0.yaml: descriptors[0].rate_limit.unit: expected second, minute, hour, day, week, month or year
+            0.yaml: descriptors[0].rate_limit.unit: an unlimited descriptor has no unit
+            0.yaml: descriptors[0].rate_limit.requests_per_unit: expected a whole number from 0 to 4294967295
+            0.yaml: descriptors[0].rate_limit.replaces[0].name: a limit cannot replace itself
+            0.yaml: descriptors[0].share_threshold: it needs a value with a wildcard
+            0.yaml: descriptors[1].key: an earlier descriptor of this level is a too
+            0.yaml: descriptors[0].key: a key with an equals sign cannot be kept. Rename it here and in Envoy
+            0.yaml: descriptors[0].key: it is missing or empty
+            0.yaml: descriptors[0]: expected a mapping with key, value, descriptors, rate_limit, shadow_mode, quota_mode, share_threshold, detailed_metric, value_to_metric"#]].assert_eq(&errors.join("\n"));
     }
 }
