@@ -65,7 +65,7 @@ test('a failed request is given back, and a refused one is not', async (t) => {
 
 test('without an edge, passOnStoreError decides', async (t) => {
   const dead = new Client(await serve(t, (request) => request.socket.destroy()));
-  t.mock.method(console, 'error', () => undefined);
+  t.mock.method(globalThis.console, 'error', () => undefined);
   const closed = await application(t, 'closed', {}, dead);
   const open = await application(t, 'open', { passOnStoreError: true, skipSuccessfulRequests: true }, dead);
   assert.deepEqual(await statuses([closed.url, open.url]), [500, 200]);

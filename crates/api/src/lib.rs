@@ -17,7 +17,6 @@ pub mod cluster;
 pub mod common;
 pub mod delivery;
 pub mod ledger;
-pub mod limiter;
 pub mod schema;
 pub mod statements;
 pub mod stored;

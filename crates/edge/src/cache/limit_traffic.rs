@@ -17,6 +17,14 @@ const INVENTED_MAX: usize = 256;
 /// How many refused identifiers, and how many limits that calls have stated, are kept for one namespace.
 const RECENT_MAX: usize = 16;
 
+/// How many calls under a quota may wait for the cluster at once. Each new identifier needs the log, and
+/// paying customers would wait behind a flood of them.
+pub(crate) const QUOTA_TURNS: usize = 128;
+
+/// The places of those calls, which others wait for in the order of arrival.
+// OUTSIDE THE SHELL: this is a fair lock that needs no runtime.
+pub(crate) type QuotaTurns = tokio::sync::Semaphore;
+
 /// One decided call.
 pub(crate) struct CountedCall<'a> {
     pub(crate) namespace: &'a str,

@@ -194,6 +194,7 @@ pub(crate) struct PrincipalCache {
     pub(crate) quota_refunds: quota_refunds::QuotaRefunds,
     /// The number of calls that have waited at a bucket or refilled it.
     pub(crate) bucket_calls: AtomicU64,
+    pub(crate) quota_turns: limit_traffic::QuotaTurns,
     pub(crate) shadow_counts: ShadowCounts,
     pub(crate) seats: SeatCache,
     pub(crate) sources: SourceLimiter,
@@ -251,6 +252,7 @@ impl PrincipalCache {
             limit_traffic: limit_traffic::LimitTraffic::default(),
             quota_refunds: quota_refunds::QuotaRefunds::default(),
             bucket_calls: AtomicU64::new(0),
+            quota_turns: limit_traffic::QuotaTurns::new(limit_traffic::QUOTA_TURNS),
             shadow_counts: ShadowCounts::default(),
             seats: SeatCache::new(),
             counts: Counts::new(),

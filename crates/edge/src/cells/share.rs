@@ -462,6 +462,11 @@ impl SharerCell for ShareCell {
         }
     }
 
+    fn covers(&self, cost: Units) -> bool {
+        matches!(&self.units, ShareCounter::Rate(cell) if cell.read(clock::nanos()).level >= cost)
+            && self.debt() == 0
+    }
+
     fn wanted(&self) -> Units {
         let lacked = self.word.lacked.load(Ordering::Relaxed);
         match &self.units {

@@ -12,7 +12,7 @@ use axum::{Extension, Json};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tollgate_api::limiter::{
+use tollgate_api::traffic::limiter::{
     ByNamespace, IdentifierCount, IdentifierCounts, IdentifierRequest, LimitCalls, LimitTraffic,
     NamespaceList, RefusedIdentifier, StatedLimit,
 };
@@ -158,11 +158,17 @@ async fn ask(
     let namespace = at_most("namespace", request.namespace, NAMESPACE_BYTES_MAX)?;
     let identifier = at_most("identifier", request.identifier, IDENTIFIER_BYTES_MAX)?;
     let (edges, mut limits) = (directory(state)?, BTreeSet::new());
+    let mut refusing = BTreeSet::new();
     if let Some(limit) = &request.limit {
         limits.insert(parse(limit)?);
     } else {
         let take = |finding| {
             if let Finding::Namespace(traffic) = finding {
+                let own = traffic
+                    .refused
+                    .iter()
+                    .filter(|it| it.identifier == identifier);
+                refusing.extend(own.map(|it| it.limit));
                 limits.extend(traffic.limits);
             }
         };
@@ -170,7 +176,8 @@ async fn ask(
             .ask_all_edges(&Inquiry::Namespace(namespace.clone()), take)
             .await;
     }
-    let limits = limits.into_iter().take(LIMITS_MAX).collect();
+    let limits = refusing.iter().chain(limits.difference(&refusing));
+    let limits = limits.take(LIMITS_MAX).copied().collect();
     let inquiry = Inquiry::Identifier(Box::new(IdentifierInquiry {
         namespace,
         identifier,
@@ -188,7 +195,7 @@ async fn ask(
     }
     if states.is_empty() {
         return Err(problem::malformed(
-            "no rule has a limit for this identifier, and no edge has seen a call in this namespace since it started. \
+            "no rule has a limit for this identifier, and no edge remembers one of this namespace. \
              State the limit and the period of its calls",
         ));
     }

@@ -4,7 +4,9 @@ use crate::admin::client::AdminClient;
 use crate::cli::args::LimitCommand;
 use crate::cli::output::{Failure, OutputFormat, number, say, show, table};
 use crate::cli::terminal::one_line;
-use tollgate_api::limiter::{IdentifierCount, IdentifierCounts, IdentifierRequest, StatedLimit};
+use tollgate_api::traffic::limiter::{
+    IdentifierCount, IdentifierCounts, IdentifierRequest, StatedLimit,
+};
 
 /// Runs the command.
 ///
@@ -31,7 +33,10 @@ pub async fn run(format: OutputFormat, command: &LimitCommand) -> Result<(), Fai
         .try_out(path, &[], &serde_json::json!(request))
         .await?;
     if matches!(command, LimitCommand::Reset(_)) {
-        say(format, "its buckets are reset");
+        say(
+            format,
+            "the buckets below are reset; if its calls state another limit, add --limit and --period",
+        );
     }
     let head = ["limit", "period", "burst", "remaining", "full in", "rule"];
     show(format, &found, |it| table(&head, it.counts.iter().map(row)))

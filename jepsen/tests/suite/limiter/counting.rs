@@ -3,7 +3,8 @@
 use super::{EMPTY_CATALOG, Request, call, customer, exhaust, per, request, reset, start, waiting};
 use tollgate_core::model::subject_memory::SubjectBudgets;
 use tollgate_core::protocol::message::EdgeMessage;
-use tollgate_edge::{CheckRequest, LimitError, LimitRequest, Reason};
+use tollgate_edge::{CheckRequest, LimitError, LimitRequest, LimitResult, Reason};
+use tollgate_jepsen::sim::{Cluster, Rng};
 
 fn peek(mut request: Request) -> Request {
     request.peek = true;
@@ -267,4 +268,68 @@ fn invented_limits_meet_the_budget_and_leave_room_for_customers() {
         };
         assert_eq!(cluster.wait(0, check), Reason::Ok);
     }
+}
+
+/// Makes as many calls as the limit allows, in groups at random edges. Returns how many were allowed.
+fn in_parallel(cluster: &mut Cluster, rng: &mut Rng, request: Request) -> u64 {
+    let (group, pause_ms) = (rng.pick(&[1, 4, 15, 50]), rng.pick(&[1, 4, 15]));
+    let (mut calls, mut edge) = (Vec::new(), 0);
+    for _ in 0..request.limit.unwrap().limit() {
+        calls.push(cluster.spawn(edge, async move |edge| edge.limit(&request).await));
+        if rng.below(group) == 0 {
+            edge = rng.index(2);
+            cluster.run_for(rng.below(pause_ms + 1));
+        }
+    }
+    cluster.run_for(2500);
+    let results = calls.iter().map(|it| it.take().unwrap().unwrap());
+    results.filter(LimitResult::is_allowed).count() as u64
+}
+
+#[test]
+fn parallel_calls_at_two_edges_get_the_whole_limit() {
+    let mut short = Vec::new();
+    for seed in 1..=3 {
+        let rng = &mut Rng::stream(seed, "parallel");
+        let limits = (0..20).map(|_| per(rng.pick(&[30, 100, 400]), rng.pick(&["1m", "1h"])));
+        let requests = Vec::from_iter(
+            limits
+                .zip(0..)
+                .map(|(it, at)| request(&format!("{at}"), it)),
+        );
+        let cluster = &mut start(seed, 2, EMPTY_CATALOG, &requests);
+        cluster.set_edge_distance(rng.pick(&[0, 10, 40]));
+        for request in requests {
+            let (limit, allowed) = (
+                request.limit.unwrap().limit(),
+                in_parallel(cluster, rng, request),
+            );
+            short.extend((allowed != limit).then_some((seed, allowed, limit)));
+        }
+    }
+    assert_eq!(short, []);
+}
+
+#[test]
+fn a_flood_of_new_quotas_reaches_the_log_in_turns() {
+    let requests = Vec::from_iter((0..400).map(|at| request(&format!("{at}"), per(100, "1d"))));
+    let cluster = &mut start(1, 1, EMPTY_CATALOG, &requests);
+    let begin = |it| cluster.spawn(0, async move |edge| edge.limit(&it).await.unwrap());
+    let mut calls = Vec::from_iter(requests.iter().copied().map(begin));
+    while !calls.is_empty() {
+        cluster.run_for(1);
+        calls.retain(|it| it.take().inspect(|it| assert!(it.is_allowed())).is_none());
+        let answered = requests.len() - calls.len();
+        assert!(cluster.ledger().accounts().count() <= answered + 128);
+    }
+}
+
+#[test]
+fn a_first_call_passes_although_the_answer_to_its_ask_is_lost() {
+    let once = request("a", per(1, "1h"));
+    let cluster = &mut start(1, 1, EMPTY_CATALOG, &[once]);
+    assert!(call(cluster, 0, peek(once)).is_allowed());
+    cluster.cut_answers(0, cluster.issuer_of(&customer(once)), 200);
+    let reasons = [0, 0].map(|edge| call(cluster, edge, once).reason);
+    assert_eq!(reasons, [Reason::Ok, Reason::RateLimited]);
 }

@@ -26,8 +26,9 @@ const EDGE_ASKS_MAX: usize = ASKS_MAX * distance_factor(u64::MAX);
 /// left for the round trip.
 pub const ASK_WAIT_MS: u64 = 200;
 /// The longest that a call of the plain rate limiter waits for the bucket to refill. Such a call says itself
-/// whether it wants to wait, and Envoy gives up after 20 ms.
-const PROMPT_WAIT_MS: u64 = 5;
+/// whether it wants to wait, and Envoy gives up after 20 ms. It covers the margin for clocks that a
+/// [refund](super::refunds) keeps back, because a call that asks again needs the unit of its first ask.
+const PROMPT_WAIT_MS: u64 = 15;
 /// The retry delay for a check that can never pass under the current limit, which may be raised.
 pub(super) const RETRY_MS: u64 = 1000;
 

@@ -4,7 +4,7 @@ use super::asks::{AskEnd, Refused};
 use super::row::SharedAccount;
 use super::slot::SlotState;
 use super::{Sharer, SharerCell, SharerOutput};
-use crate::base::ids::{AskNo, Boot, ContactNo, NodeId, Rev, Slot};
+use crate::base::ids::{AskNo, Boot, ContactNo, NodeId, Slot};
 use crate::base::time::Mono;
 use crate::model::account::AccountId;
 use crate::protocol::message::{Rejoined, Route, ShareLines, Shares, SharesOutcome};
@@ -101,11 +101,13 @@ impl<C: SharerCell> Sharer<C> {
         }
         for answer in &lines.answers {
             let rows = self.slots.get(&slot).map(|state| &state.rows);
-            let rev = |account: &AccountId| {
+            // A check can miss its cell just before a share arrives, and begin to wait just after. A
+            // refusal of it would be cached, and would outlast a recall of the share's units.
+            let has_news = |account: &AccountId, cost, rev| {
                 let row = rows.and_then(|rows| rows.get(account));
-                row.map_or(Rev(0), SharedAccount::rev)
+                row.is_some_and(|it| it.rev() > rev || (it.holds(now) && it.cell.covers(cost)))
             };
-            if let Some((account, end)) = self.asks.answer(now, answer, rev) {
+            if let Some((account, end)) = self.asks.answer(now, answer, has_news) {
                 let state = self.slots.get_mut(&slot);
                 if let Some(row) = state.and_then(|state| state.rows.get_mut(&account)) {
                     row.ask_queue.note_answer(now, answer);
@@ -192,7 +194,11 @@ impl<C: SharerCell> Sharer<C> {
             if let Some(row) = row.filter(|row| !has_little(row)) {
                 row.note_timeout(now);
             }
-            let end = if is_there && (is_of_permits || answers) && !was_asked {
+            // The issuer refuses a call of the plain rate limiter at once, and the queue with it. So one
+            // that has only waited in the queue says nothing about its rate.
+            let end = if is_there && !was_asked && account.is_of_limiter() {
+                AskEnd::LookAgain
+            } else if is_there && (is_of_permits || answers) && !was_asked {
                 AskEnd::Refused(Refused::all(now))
             } else {
                 AskEnd::Unanswered

@@ -112,13 +112,13 @@ impl WaitingChecks {
         waiting.map_or(0, |waiting| now.since_ms(waiting.since))
     }
 
-    /// Handles an answer. Returns `None` if the check has already ended. `rev` looks up the current
-    /// revision of an account's share.
+    /// Handles an answer. Returns `None` if the check has already ended. `has_news` says whether an
+    /// account's share covers a cost, or is newer than a revision.
     pub(super) fn answer(
         &mut self,
         now: Mono,
         answer: &AskAnswer,
-        rev: impl FnOnce(&AccountId) -> Rev,
+        has_news: impl FnOnce(&AccountId, Units, Rev) -> bool,
     ) -> Option<(AccountId, AskEnd)> {
         let waiting = self.waiting.get(&answer.number)?;
         if now.since_ms(waiting.since) >= self.ttl_ms() {
@@ -129,7 +129,7 @@ impl WaitingChecks {
 
             // The issuer's bucket may be empty because its units went into the share that just
             // arrived.
-            Some(_) if rev(&waiting.account) > waiting.rev => AskEnd::LookAgain,
+            Some(_) if has_news(&waiting.account, waiting.cost, waiting.rev) => AskEnd::LookAgain,
             Some(AskAnswer::ASK_AGAIN) => AskEnd::Unanswered,
             Some(retry_ms) => AskEnd::Refused(Refused {
                 cost: waiting.cost,

@@ -76,6 +76,10 @@ pub trait SharerCell {
     fn wanted(&self) -> Units;
     /// Permits in use; `None` for a rate.
     fn in_use(&self) -> Option<Units>;
+    /// True if the share of a rate has the units for a check of this cost.
+    fn covers(&self, _cost: Units) -> bool {
+        false
+    }
 }
 
 /// An action that the driver must carry out.

@@ -3,9 +3,10 @@
 use super::LimitCall;
 use crate::api::{Cost, LimitRequest, LimitResult, Reason, Request};
 use crate::cache::limit_traffic::CountedCall;
-use crate::cache::{Operation, UNAVAILABLE_RETRY_MS};
+use crate::cache::{Attempt, Operation, UNAVAILABLE_RETRY_MS};
 use crate::handle::Decision;
 use crate::principal::LimitCell;
+use crate::shell::time;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tollgate_core::base::ids::Units;
@@ -239,10 +240,11 @@ impl LimitCall<'_> {
             ..request_of(counter)
         };
         let decision = match cost.filter(|_| !request.peek) {
-            Some(_) => self.edge.wait(&check, Operation::Check).await.0,
-            None => self.edge.on(&request_of(counter)).peek().await,
+            Some(_) => self.charge(counter, &check).await,
+            None => Some(self.edge.on(&request_of(counter)).peek().await),
         };
-        let Some(mut result) = self.result_of(counter.limit(), &decision, request.peek) else {
+        let result = decision.and_then(|it| self.result_of(counter.limit(), &it, request.peek));
+        let Some(mut result) = result else {
             refunds.add(counter, time, refunded, Units::MAX);
             return self.undecided(Reason::Unavailable);
         };
@@ -265,6 +267,24 @@ impl LimitCall<'_> {
                 .min(request.cost - 1);
         }
         result
+    }
+
+    /// Charges a counter. Returns `None` if that of a quota got no turn to ask the cluster in time.
+    async fn charge(&self, counter: &Counter, check: &Request<'_>) -> Option<Decision> {
+        let (edge, mut turn) = (self.edge, None);
+        // Calls for a node that does not answer must not keep the turns from others.
+        if counter.limit().period().bucket_ms().is_none()
+            && !edge.cache.is_silent(counter.account().slot())
+        {
+            if let (decision, None, _) = edge.attempt(check, Attempt::first(Operation::Check)) {
+                return Some(decision);
+            }
+            let deadline = time::now() + edge.cold_deadline;
+            turn = Some(time::timeout_at(deadline, edge.cache.quota_turns.acquire()).await?);
+        }
+        let (decision, _) = edge.wait(check, Operation::Check).await;
+        drop(turn);
+        Some(decision)
     }
 
     /// After how long a limit in this state has so many units.

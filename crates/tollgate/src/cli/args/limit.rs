@@ -17,7 +17,8 @@ pub enum LimitCommand {
 pub struct IdentifierArgs {
     /// The namespace, or the domain of Envoy.
     pub namespace: String,
-    /// The identifier. Write one of Envoy's descriptors as key=value,key=value.
+    /// The identifier. Write one of Envoy's descriptors as key=value,key=value, with a backslash before a
+    /// comma in a value.
     pub identifier: String,
     /// The limit that the calls state. By default it is every limit that edges have seen lately in the
     /// namespace.

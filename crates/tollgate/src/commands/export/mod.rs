@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::mem::take;
 use tollgate_api::catalog::{ModelList, RoutePage};
-use tollgate_api::limiter::NamespaceList;
+use tollgate_api::traffic::limiter::NamespaceList;
 use tollgate_core::catalog::file::CatalogFile;
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::catalog::Plan;

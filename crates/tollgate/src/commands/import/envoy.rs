@@ -379,7 +379,8 @@ descriptors:
             descriptor = ["path"]
             limit = 1000
             period = "30d"
-        "#]].assert_eq(&imported(&[first, second], true));
+        "#]]
+        .assert_eq(&imported(&[first, second], true));
         expect![[r#""#]].assert_eq(&imported(&[first, second], false));
     }
 

@@ -104,6 +104,41 @@ fn any_string_gets_a_hundred_calls_a_minute_and_five_logins_reset_on_success() {
     }
 }
 
+/// Threads race with the arrival of a share, which the simulator cannot show.
+#[test]
+fn parallel_calls_at_two_edges_get_the_whole_limit() {
+    let (_setup, edges) = start();
+    for round in 0..40 {
+        let call = json!({"namespace": "api", "identifier": format!("{round}"), "limit": 100, "period": "1h"});
+        let batch = &json!({"limits": vec![call; 5]});
+        thread::scope(|scope| {
+            for edge in edges.into_iter().cycle().take(20) {
+                scope.spawn(move || {
+                    let (_, answer) = send(edge, "/v1/limit", batch);
+                    let results = answer["results"].as_array().unwrap();
+                    assert!(
+                        results.iter().all(|it| it["reason"] != "rate_limited"),
+                        "{answer}"
+                    );
+                });
+            }
+        });
+    }
+}
+
+#[test]
+fn an_operator_resets_a_refused_identifier_among_many_limits() {
+    let (setup, edges) = start();
+    let anna = login("anna");
+    assert_eq!(exhaust(edges, &anna), 5);
+    for (other, edge) in (10..50).zip(edges.into_iter().cycle()) {
+        let call = json!({"namespace": "login", "identifier": "b", "limit": other, "period": "1m"});
+        assert_eq!(limit(edge, &call)["allowed"], true);
+    }
+    setup.admin(&["limit", "reset", "login", "anna"]);
+    assert_eq!(exhaust(edges, &anna), 5);
+}
+
 #[test]
 fn thirty_workers_share_ten_calls_a_second_equally() {
     const TURNS: usize = 180;

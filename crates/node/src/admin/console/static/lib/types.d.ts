@@ -253,4 +253,6 @@ export interface LimitCalls { name: string; reasons: Record<string, number> }
 
 export interface RefusedIdentifier { identifier: string; limit: StatedLimit; can_reset: boolean; time_ms: number; count: number }
 
+export interface IdentifierCount { limit: StatedLimit; can_reset: boolean; remaining: number }
+
 export interface LimitTraffic { calls: LimitCalls[]; refused: RefusedIdentifier[]; edges: number; edges_answered: number }

@@ -4,11 +4,10 @@ import { describe, get, path, post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import * as format from '../lib/format.js';
 import { may } from '../lib/session.js';
-import { toast } from '../ui/dialog.js';
-import { badge, card, code, empty, muted, notice, pageHeader, rowButton, stat, stats, table, time } from '../ui/parts.js';
+import { field, openDialog, toast } from '../ui/dialog.js';
+import { badge, button, card, code, empty, muted, notice, pageHeader, rowButton, stat, stats, table, time } from '../ui/parts.js';
 
-/** @import { Content } from '../lib/dom.js' */
-/** @import { LimitCalls, LimitTraffic, Namespace, NamespaceRule, Page, RefusedIdentifier, StatedLimit } from '../lib/types.js' */
+/** @import { IdentifierCount, LimitCalls, LimitTraffic, Namespace, NamespaceRule, Page, RefusedIdentifier, StatedLimit } from '../lib/types.js' */
 
 const RULES_SHOWN = 200;
 
@@ -63,6 +62,45 @@ export const limitsPage = () => async () => {
   ];
 };
 
+/**
+ * Shows what is left to any identifier, and offers to reset it.
+ * @param {string} namespace
+ */
+function lookUp(namespace) {
+  let [identifier, failure] = ['', ''];
+  /** @type {IdentifierCount[]} */
+  let counts = [];
+
+  /** @param {StatedLimit} [toReset] */
+  async function show(toReset) {
+    try {
+      if (toReset) await post('/limits/reset', { namespace, identifier, limit: toReset });
+      [counts, failure] = [(await post('/limits/show', { namespace, identifier })).counts, ''];
+    } catch (error) {
+      [counts, failure] = [[], describe(error)];
+    }
+    dialog.update();
+  }
+
+  /** @param {SubmitEvent & { target: HTMLFormElement }} event */
+  function onsubmit(event) {
+    event.preventDefault();
+    identifier = String(new FormData(event.target).get('identifier'));
+    void show();
+  }
+
+  const dialog = openDialog('Look up an identifier', (close) =>
+    h('form', { onsubmit },
+      h('div.fields', {}, field('Identifier', 'identifier', { required: true })),
+      failure && h('p.notice.bad', { role: 'alert' }, failure),
+      counts.length > 0 && table(counts, (row) => JSON.stringify(row.limit), [
+        { title: 'Limit', cell: ({ limit }) => limitText(limit) },
+        { title: 'Left', cell: ({ remaining }) => format.number(remaining) },
+        may('keys') && { title: 'Actions', class: 'controls', cell: (row) => row.can_reset && rowButton('Reset', identifier, () => show(row.limit)) },
+      ], empty('No limits')),
+      h('footer.actions', {}, button('Close', close), h('button.button.primary', {}, 'Look up'))));
+}
+
 /** @type {Page} */
 export const namespacePage = (refresh, id) => async () => {
   const [namespaces, traffic] = await load({ namespace: id });
@@ -84,10 +122,11 @@ export const namespacePage = (refresh, id) => async () => {
       title: id,
       trail: [h('a', { href: '#/limits' }, 'Rate limiter')],
       about: `During an outage, its calls are ${namespace?.on_unavailable === 'allow' ? 'allowed' : 'refused'}.`,
+      actions: button('Look up an identifier', () => lookUp(id)),
     }),
     missingEdges(traffic),
-    stats(RESULTS.map(([title, reasons]) => stat(title, total(traffic.calls, reasons)))),
-    card({ title: 'Refused last' }, table(traffic.refused, (row) => JSON.stringify([row.identifier, row.limit]), [
+    stats(...RESULTS.map(([title, reasons]) => stat(title, total(traffic.calls, reasons)))),
+    card({ title: 'Refused last', about: 'This includes what a rule in shadow mode would have refused.' }, table(traffic.refused, (row) => JSON.stringify([row.identifier, row.limit]), [
       { title: 'Identifier', cell: ({ identifier }) => h('code.wrapped', {}, identifier) },
       { title: 'Limit', cell: ({ limit }) => limitText(limit) },
       { title: 'Last', cell: (row) => time(row.time_ms) },
@@ -98,7 +137,10 @@ export const namespacePage = (refresh, id) => async () => {
   ];
 };
 
-/** @type {(rules: NamespaceRule[], calls: LimitCalls[]) => Content} */
+/**
+ * @param {NamespaceRule[]} rules
+ * @param {LimitCalls[]} calls
+ */
 function rulesCard(rules, calls) {
   const counted = new Map(calls.map(({ name, reasons }) => [name, reasons]));
   const all = rules.map((rule, index) => ({ rule, index, name: rule.name ?? matched(rule), reasons: counted.get(rule.name ?? matched(rule)) ?? {} }));

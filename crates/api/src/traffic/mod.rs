@@ -1,5 +1,7 @@
 //! The checks that edges have answered lately, and the edges themselves.
 
+pub mod limiter;
+
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
