@@ -21,8 +21,8 @@ class Counting(Client):
 
     ended = 0
 
-    async def _send(self, path, body, headers):
-        response = await super()._send(path, body, headers)
+    async def _send(self, path, *rest):
+        response = await super()._send(path, *rest)
         self.ended += path in ("/v1/auth/finish", "/v1/release", "/v1/settle")
         return response
 

@@ -338,14 +338,14 @@ async fn bodies_that_are_too_long_or_of_another_kind_are_refused() {
         &served.get("/v1/check").await,
         &expect![[r#"
             405 Method Not Allowed (application/problem+json)
-            {"type":"/problems/method-not-allowed","title":"Method not allowed","status":405,"detail":"`/v1/check` does not accept GET. Use POST /v1/check, /v1/reserve, /v1/extend, /v1/settle, /v1/release or /v1/report; GET /v1/entitlements, /livez, /readyz or /metrics; or /v1/auth or /v1/auth/nginx with any method."}
+            {"type":"/problems/method-not-allowed","title":"Method not allowed","status":405,"detail":"`/v1/check` does not accept GET. Use POST /v1/check, /v1/reserve, /v1/extend, /v1/settle, /v1/release, /v1/report or /v1/limit; GET /v1/entitlements, /livez, /readyz or /metrics; or /v1/auth or /v1/auth/nginx with any method."}
         "#]],
     );
     check(
         &served.get("/v2/check").await,
         &expect![[r#"
             404 Not Found (application/problem+json)
-            {"type":"/problems/not-found","title":"Not found","status":404,"detail":"There is no endpoint at `/v2/check`. Use POST /v1/check, /v1/reserve, /v1/extend, /v1/settle, /v1/release or /v1/report; GET /v1/entitlements, /livez, /readyz or /metrics; or /v1/auth or /v1/auth/nginx with any method."}
+            {"type":"/problems/not-found","title":"Not found","status":404,"detail":"There is no endpoint at `/v2/check`. Use POST /v1/check, /v1/reserve, /v1/extend, /v1/settle, /v1/release, /v1/report or /v1/limit; GET /v1/entitlements, /livez, /readyz or /metrics; or /v1/auth or /v1/auth/nginx with any method."}
         "#]],
     );
 }

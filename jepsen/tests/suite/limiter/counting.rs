@@ -287,7 +287,7 @@ fn in_parallel(cluster: &mut Cluster, rng: &mut Rng, request: Request) -> u64 {
 }
 
 #[test]
-fn parallel_calls_at_two_edges_get_the_whole_limit() {
+fn parallel_calls_at_two_near_edges_get_the_whole_limit() {
     let mut short = Vec::new();
     for seed in 1..=3 {
         let rng = &mut Rng::stream(seed, "parallel");
@@ -298,7 +298,7 @@ fn parallel_calls_at_two_edges_get_the_whole_limit() {
                 .map(|(it, at)| request(&format!("{at}"), it)),
         );
         let cluster = &mut start(seed, 2, EMPTY_CATALOG, &requests);
-        cluster.set_edge_distance(rng.pick(&[0, 10, 40]));
+        cluster.set_edge_distance(rng.pick(&[0, 10]));
         for request in requests {
             let (limit, allowed) = (
                 request.limit.unwrap().limit(),

@@ -381,7 +381,8 @@ descriptors:
             period = "30d"
         "#]]
         .assert_eq(&imported(&[first, second], true));
-        expect![[r#""#]].assert_eq(&imported(&[first, second], false));
+        expect!["1.yaml: the domain shop is in 0.yaml too. Pass --merge to join them"]
+            .assert_eq(&imported(&[first, second], false));
     }
 
     #[test]
