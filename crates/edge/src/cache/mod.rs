@@ -227,7 +227,7 @@ pub(crate) struct PrincipalCache {
     known: AtomicU64,
     /// False if no known caller can be admitted on a stale cache. Only the driver writes it.
     admits_when_stale: AtomicBool,
-    /// The highest cluster version that a connected node has named, or 0 before the first has.
+    /// The highest cluster version that a connected node has named, or `u32::MAX` before the first has.
     cluster_version: AtomicU32,
     /// For each slot, whether its issuer is silent.
     silent: Box<[AtomicBool]>,
@@ -267,7 +267,7 @@ impl PrincipalCache {
             acted: AtomicU64::new(0),
             known: AtomicU64::new(0),
             admits_when_stale: AtomicBool::new(false),
-            cluster_version: AtomicU32::new(0),
+            cluster_version: AtomicU32::new(u32::MAX),
             silent: Slot::all().map(|_| AtomicBool::new(false)).collect(),
         };
         planted!(stale_view_trusted, {
@@ -301,7 +301,7 @@ impl PrincipalCache {
         };
         match answer.miss {
             None if operation != Operation::Identify && request.counter.is_none() => {
-                entered.leave(answer.outcome.reason)
+                entered.leave(answer.outcome.reason);
             }
             _ => entered.leave_undecided(),
         }

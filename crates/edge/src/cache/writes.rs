@@ -38,8 +38,7 @@ impl PrincipalCache {
 
     /// True if the cluster's version is known, and is too old for this rule.
     pub(crate) fn lacks(&self, rule: Rule) -> bool {
-        let version = self.cluster_version.load(Ordering::Relaxed);
-        version > 0 && !rule.applies_at(version)
+        !rule.applies_at(self.cluster_version.load(Ordering::Relaxed))
     }
 
     pub(crate) fn set_open(&self, open: bool) {

@@ -45,7 +45,7 @@ fn call(cluster: &mut Cluster, edge: usize, request: Request) -> LimitResult {
 
 fn reset(cluster: &mut Cluster, edge: usize, request: Request) {
     cluster.wait(edge, async move |edge| {
-        edge.reset_limit(&request).await.unwrap()
+        edge.reset_limit(&request).await.unwrap();
     });
 }
 

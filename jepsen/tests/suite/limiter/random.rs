@@ -35,7 +35,7 @@ impl History {
             match result.take() {
                 Some(Effect::Took(units)) => self.taken.push((*began, now, units)),
                 Some(Effect::Gave(units)) => {
-                    self.given.push((*began, now + REFILL_LASTS_MS, units))
+                    self.given.push((*began, now + REFILL_LASTS_MS, units));
                 }
                 Some(Effect::Nothing) => {}
                 None => return true,

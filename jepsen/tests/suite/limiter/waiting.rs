@@ -132,7 +132,7 @@ fn the_turn_of_a_caller_that_has_left_goes_to_the_next() {
     let leaving = [(); 10].map(|()| {
         let (leave, left) = oneshot::channel::<()>();
         cluster.spawn(0, async move |edge| {
-            drop(select(pin!(edge.limit(&request)), left).await)
+            drop(select(pin!(edge.limit(&request)), left).await);
         });
         leave
     });

@@ -236,6 +236,7 @@ fn support_finds_and_manages_customers_and_nothing_else() {
         "explain",
         "tokens",
         "changes",
+        "limits",
     ];
     for (path, item) in desk.get("/openapi.json")["paths"].as_object().unwrap() {
         let path = path.replace("/admin/v1", "").replace(['{', '}'], "");

@@ -62,7 +62,7 @@ fn any_string_gets_a_hundred_calls_a_minute_and_five_logins_reset_on_success() {
     );
     let allowed = 1 + exhaust(edges, &body) as u64;
     // The bucket gains a unit every 600 ms while the test runs.
-    let gained = began.elapsed().as_millis() as u64 / 590 + 1;
+    let gained = u64::try_from(began.elapsed().as_millis()).unwrap() / 590 + 1;
     assert!((100..=100 + gained).contains(&allowed), "{allowed}");
 
     let anna = login("anna@example.com");
