@@ -53,7 +53,7 @@ records! {
         on_switch, former_plans, switched,
     } + { terms, past_due_since_ms, scheduled, warnings };
     catalog::FormerPlan => FormerPlan { plan, left_at };
-    terms::LicenseTerms => LicenseTerms { expires, past_due_grace_ms, overrides, seats };
+    terms::LicenseTerms => LicenseTerms { expires, past_due_grace_ms, overrides, seats, billing_anchor };
     terms::Override => Override { amount, until };
     catalog::Plan => Plan { id, version, limits } + { terms, definition, warnings };
     catalog::Limit => Limit { name, meter, per, allowance, on_unavailable };

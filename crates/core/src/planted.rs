@@ -248,6 +248,18 @@ faults! {
     statement_names_the_plan_at_its_close,
     /// A change of a license's status begins no new segment.
     status_change_begins_no_segment,
+    /// A quota per customer keeps its count when its license begins a new period.
+    new_period_keeps_the_count,
+    /// Usage under an earlier, larger quota is taken off the credits.
+    earlier_usage_takes_credits,
+    /// A segment goes on after its license has expired.
+    segment_outlasts_its_license,
+    /// The grace of a trial counts against the cap on billed overage.
+    grace_uses_up_the_cap,
+    /// Late usage is billed for the included units of later usage that it displaces.
+    displaced_units_billed,
+    /// An override stays when its license moves to a plan that gives more.
+    outgrown_override_stays,
 }
 
 faults! {

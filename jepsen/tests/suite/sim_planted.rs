@@ -4,8 +4,8 @@
 use tollgate_core::planted::{self, BILL_NAMES, COST_NAMES, NAMES};
 use tollgate_jepsen::sim::campaign::hunt;
 use tollgate_jepsen::sim::figures::herd::{self, Trouble};
-use tollgate_jepsen::sim::run;
 use tollgate_jepsen::sim::shrink::shrink;
+use tollgate_jepsen::sim::{bills, run};
 
 #[test]
 fn every_planted_fault_is_caught() {
@@ -15,6 +15,26 @@ fn every_planted_fault_is_caught() {
         .filter(|fault| hunt(fault, 1, 500).seeds == [None])
         .collect();
     assert!(missed.is_empty(), "not caught within 500 seeds: {missed:?}");
+}
+
+#[test]
+fn each_rule_of_the_bill_catches_its_own_fault() {
+    let faults = [
+        "new_period_keeps_the_count",
+        "earlier_usage_takes_credits",
+        "segment_outlasts_its_license",
+        "grace_uses_up_the_cap",
+        "displaced_units_billed",
+        "outgrown_override_stays",
+    ];
+    for (number, fault) in (1..).zip(faults) {
+        assert!(planted::choose(Some(fault)));
+        let rule = format!("rule {number}");
+        let mut broken = (1..=3000).filter_map(|seed| bills::judge(seed).broken);
+        let is_caught = broken.any(|it| it.check == rule);
+        planted::choose(None);
+        assert!(is_caught, "{rule} does not catch {fault}");
+    }
 }
 
 #[test]

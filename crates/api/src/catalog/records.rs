@@ -197,6 +197,9 @@ pub struct LicenseTerms {
     /// Its own number of seats, which replaces the plan's.
     #[serde(skip_serializing_if = "is_default")]
     pub seats: Option<u32>,
+    /// The day of the month and the time at which its billing periods begin, in ms since 1970.
+    #[serde(skip_serializing_if = "is_default")]
+    pub billing_anchor: Option<u64>,
 }
 
 /// A license's own amount for one limit.

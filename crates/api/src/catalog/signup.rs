@@ -39,7 +39,10 @@ pub struct SignupLicense {
     /// Its status, such as `trialing`. The default is `active`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub status: Option<String>,
-    /// When it stops working, as a date or a time.
+    /// A time. Its billing periods then begin each month on that day and at that time in UTC.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub billing_anchor: Option<String>,
+    /// When it stops working: `period-end`, a date or a time.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expires: Option<String>,
     /// How long it keeps working after it becomes `past_due`. The default is `7d`.

@@ -56,6 +56,12 @@ pub struct Received(pub Mono);
 pub struct LedgerTime(pub u64);
 
 impl LedgerTime {
+    /// The same time without its fraction of a second.
+    #[must_use]
+    pub fn whole_second(self) -> Self {
+        Self(self.0.saturating_sub(self.0 % 1000))
+    }
+
     /// Later than every moment there is.
     pub const NEVER: Self = Self(u64::MAX);
 

@@ -24,7 +24,7 @@ struct StatedCustomer<'a> {
 
 impl Catalog {
     /// Names the customers that these items concern, and whose licenses would share a `billing_period`
-    /// quota although their calendars differ.
+    /// quota although their calendars differ. It also warns of billed overage on a `month` quota.
     #[must_use]
     pub fn calendar_warnings(&self, items: &[Item], now: LedgerTime) -> Vec<String> {
         let mut plans = BTreeMap::new();
@@ -49,7 +49,8 @@ impl Catalog {
         }
         customers.retain(|id, stated| {
             let mut licenses = stated.licenses.values();
-            self.has_calendar_records(id) || licenses.any(|it| !is_default(it.calendar))
+            self.has_calendar_records(id)
+                || licenses.any(|it| !is_default(it.calendar) || it.terms.billing_anchor.is_some())
         });
         let warnings = customers.iter().filter_map(|(id, stated)| {
             let mut sharing = self.sharing(id, stated, &plans, now).into_iter();
@@ -57,7 +58,10 @@ impl Catalog {
             let other = sharing.find(|it| !it.1.agrees_with(&first.1))?;
             let [first, other] = [first, other].map(|(license, it)| {
                 let day = u8::from(it.calendar.billing_day);
-                format!("{license} (billing day {day}, {})", it.time_zone)
+                match it.anchor {
+                    Some(anchor) => format!("{license} (billing anchor {anchor})"),
+                    None => format!("{license} (billing day {day}, {})", it.time_zone),
+                }
             });
             Some(format!(
                 "customer {id}: the licenses {first} and {other} have different billing periods, but \
@@ -65,7 +69,8 @@ impl Catalog {
                  calendar, or set per = \"license\""
             ))
         });
-        warnings.take(WARNINGS_MAX).collect()
+        let warnings = warnings.take(WARNINGS_MAX);
+        warnings.chain(self.month_warnings(items, now)).collect()
     }
 
     /// The calendar of each license that would have a `billing_period` quota per customer after a change.
@@ -94,9 +99,14 @@ impl Catalog {
             let status = it.status.or(stored).unwrap_or(LicenseStatus::Active);
             !is_over(status, it.terms.expires, now) && shares(it.plan, it.version)
         });
-        (kept.map(|it| (&it.id, &it.calendar)))
-            .chain(written.map(|it| (it.id, it.calendar)))
-            .map(|(id, own)| (id.clone(), phase_of(own, inherited)))
+        (kept.map(|it| (&it.id, &it.calendar, self.license_terms(it.id.as_str()))))
+            .chain(written.map(|it| (it.id, it.calendar, it.terms)))
+            .map(|(id, own, terms)| {
+                (
+                    id.clone(),
+                    phase_of(own, inherited).anchored(terms.billing_anchor),
+                )
+            })
             .collect()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Most owners follow the calendar that they state. From cluster version 4 on, an owner whose calendar
 //! changes gets a [`CalendarRecord`], which describes both its past and its future. A customer has one as
-//! soon as any of its licenses has one or states a calendar. `ledger/admin/calendars.rs` writes them.
+//! soon as any of its licenses has one, or states a calendar or an anchor. `ledger/admin/calendars.rs` writes them.
 
 use super::{Catalog, records};
 use crate::base::table::Table;
@@ -42,6 +42,9 @@ pub struct CalendarRecord {
     /// When a `Tick` must update a customer's records, and make edges fetch its callers again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub due: Option<LedgerTime>,
+    /// The billing anchor that a license's `periods` lead to. It needs cluster version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub anchor: Option<LedgerTime>,
 }
 
 impl From<Phase> for CalendarRecord {
@@ -53,6 +56,7 @@ impl From<Phase> for CalendarRecord {
             stated,
             follows: None,
             due: None,
+            anchor: None,
         }
     }
 }
@@ -91,12 +95,8 @@ impl Calendars {
 /// The calendar of a license that states `own`, under a customer that states `inherited`.
 pub(super) fn phase_of(own: &StatedCalendar, inherited: &StatedCalendar) -> Phase {
     let zone = own.time_zone.as_ref().or(inherited.time_zone.as_ref());
-    Phase {
-        from: LedgerTime(0),
-        calendar: own.or(inherited),
-        time_zone: zone.map_or_else(|| "UTC".into(), |zone| zone.name.clone()),
-        first_period: None,
-    }
+    let name = zone.map_or_else(|| "UTC".into(), |zone| zone.name.clone());
+    Phase::new(own.or(inherited), name)
 }
 
 /// True if one of these limits is a `billing_period` quota per customer.
@@ -129,6 +129,9 @@ impl Catalog {
         if let Some(record) = self.calendar_record(&owner.key()) {
             calendar.zone = record.zone.clone();
         }
+        if window == Window::Year {
+            return self.timeline(owner).years(calendar, time);
+        }
         (calendar, LedgerTime::NEVER)
     }
 
@@ -151,11 +154,33 @@ impl Catalog {
     pub(crate) fn timeline(&self, owner: CalendarOwner<'_>) -> Cow<'_, Timeline> {
         match self.calendar_record(&owner.key()) {
             Some(record) => Cow::Borrowed(&record.periods),
-            None => Cow::Owned(self.stated_calendar(owner).into()),
+            None => Cow::Owned(self.stated_periods(owner).into()),
         }
     }
 
-    /// The calendar that an owner states or inherits. It need not have begun yet.
+    /// The calendar that an owner's billing periods lead to. It need not have begun yet.
+    pub(crate) fn stated_periods(&self, owner: CalendarOwner<'_>) -> Phase {
+        self.stated_calendar(owner).anchored(self.anchor_of(owner))
+    }
+
+    /// The billing anchor that a license states. A customer has none.
+    pub(crate) fn anchor_of(&self, owner: CalendarOwner<'_>) -> Option<LedgerTime> {
+        match owner {
+            CalendarOwner::License(it) => self.license_terms(it.id.as_str()).billing_anchor,
+            CalendarOwner::Customer(_) => None,
+        }
+    }
+
+    /// The record of an owner that has always had the calendar and the anchor that it states.
+    pub(crate) fn unchanged_calendar(&self, owner: CalendarOwner<'_>) -> CalendarRecord {
+        CalendarRecord {
+            periods: self.stated_periods(owner).into(),
+            anchor: self.anchor_of(owner),
+            ..self.stated_calendar(owner).into()
+        }
+    }
+
+    /// The time zone and the billing day that an owner states or inherits. They need not have begun yet.
     pub(crate) fn stated_calendar(&self, owner: CalendarOwner<'_>) -> Phase {
         self.stated_for(owner, Window::BillingPeriod)
     }

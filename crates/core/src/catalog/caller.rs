@@ -213,7 +213,7 @@ impl Catalog {
             let switched = switch::find(switched, name, limit.per, window)
                 .filter(|switched| time < switched.end && switched.is_in(&calendar));
             calendar.anew = switched.map(|window| window.start).or(calendar.anew);
-            if replaced_at < LedgerTime::NEVER {
+            if replaced_at < LedgerTime::NEVER && window == Window::BillingPeriod {
                 let adapted = self.timeline(owner).for_edges(&calendar, time);
                 calendar = adapted.unwrap_or(calendar);
             }

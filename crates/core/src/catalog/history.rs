@@ -98,6 +98,8 @@ pub(crate) struct Subscription {
     pub(crate) status: LicenseStatus,
     /// False if the license was suspended, cancelled or expired.
     pub(crate) allows_use: bool,
+    /// When it expires, or when its `past_due` grace ends.
+    pub(crate) ends: Option<LedgerTime>,
     /// How many seats it had.
     pub(crate) seats: u32,
     /// The plan that it really had, if it left that before the cluster reached version 4.
@@ -247,6 +249,7 @@ impl Catalog {
             version: plan.version,
             status: license.status,
             allows_use: record.allows_use(license),
+            ends: record.end().map(|(at, _)| at),
         })
     }
 

@@ -35,6 +35,7 @@ mod key_import;
 mod licensing;
 mod limiter;
 mod models;
+mod month_warnings;
 mod overage;
 pub mod records;
 mod resources;

@@ -7,7 +7,7 @@ use crate::base::tagged::is_default;
 use crate::base::time::LedgerTime;
 use crate::model::account::{AccountId, AccountParts, Environment, Name, Per, Subject};
 use crate::model::calendar::Calendar;
-use crate::model::catalog::{Allowance, Key, License, Limit, Overage, Plan};
+use crate::model::catalog::{Allowance, Key, License, LicenseStatus, Limit, Overage, Plan};
 use crate::model::terms::AfterCrash;
 use crate::model::window::Window;
 use crate::planted::planted;
@@ -83,6 +83,22 @@ impl Catalog {
             cap,
             shadow: !is_enforced,
         })
+    }
+
+    /// True if a license that can count in this account is `trialing`.
+    pub(crate) fn is_in_trial(&self, account: &AccountId) -> bool {
+        let parts = account.parts();
+        let is_trial = |license: &License| {
+            license.status == LicenseStatus::Trialing
+                && (self.plan_in_force(license))
+                    .is_some_and(|plan| limit_of(plan, &parts).is_some())
+        };
+        match parts.subject {
+            Subject::Customer => (self.customers.get(parts.customer))
+                .is_some_and(|customer| self.licenses_of(&customer.id).any(is_trial)),
+            Subject::Key(id) => self.key_owner(id).is_some_and(|it| is_trial(it.license)),
+            _ => self.license_of(&parts).is_some_and(is_trial),
+        }
     }
 
     /// True if the limit of a quota or rate account says `after_crash = "refund"`. If several

@@ -9,8 +9,9 @@ use crate::base::time::LedgerTime;
 use crate::model::account::Name;
 use crate::model::catalog::{Allowance, License, LicenseStatus, Limit, Quota};
 use crate::model::schedule::Schedule;
-use crate::model::terms::{Amount, Ending, LicenseTerms, PAST_DUE_GRACE_MS};
+use crate::model::terms::{Amount, Ending, LicenseTerms, Override, PAST_DUE_GRACE_MS};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 /// The stored terms of a license, with what the ledger adds to them.
@@ -33,6 +34,10 @@ pub struct LicenseRecord {
     /// The change that waits for its time. It is boxed because few licenses have one.
     #[serde(skip_serializing_if = "is_default")]
     pub scheduled: Option<Box<Schedule>>,
+    /// The overrides that its last change of plan has ended, so that a file which still states them does
+    /// not bring them back. It needs cluster version 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outgrown: BTreeMap<Name, Override>,
 }
 
 /// True for a status that allows no use.
@@ -87,6 +92,20 @@ impl LicenseRecord {
     fn amount(&self, limit: &Name) -> Option<Amount> {
         let found = self.terms.overrides.get(limit)?;
         (!self.has_ended(found.until)).then_some(found.amount)
+    }
+
+    /// The overrides that end if the license moves from a plan with the limits `old` to one with `new`.
+    /// They gave more than the old plan, and give less than the new one.
+    pub(crate) fn outgrown_by(&self, old: &[Limit], new: &[Limit]) -> BTreeMap<Name, Override> {
+        let mut overrides = self.terms.overrides.clone();
+        overrides.retain(|name, it| {
+            let order = |limits: &[Limit]| {
+                let limit = limits.iter().find(|limit| limit.name == *name)?;
+                it.amount.compare(limit.allowance)
+            };
+            (order(old), order(new)) == (Some(Ordering::Greater), Some(Ordering::Less))
+        });
+        overrides
     }
 
     /// What a limit of the plan allows under this license.

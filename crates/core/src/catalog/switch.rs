@@ -19,6 +19,7 @@ use crate::model::catalog::{
 };
 use crate::model::window::Window;
 use crate::planted::planted;
+use crate::protocol::rules::Rule;
 use std::collections::BTreeMap;
 
 /// Windows that one record carries; the ones that switched longest ago give way. Those of the
@@ -162,6 +163,8 @@ struct Switch<'a> {
     /// See [`Catalog::switched`].
     renewed: &'a BTreeMap<Name, u32>,
     time: LedgerTime,
+    /// True if the license begins a new billing period, and with it new windows.
+    restarts: bool,
 }
 
 impl Catalog {
@@ -173,12 +176,14 @@ impl Catalog {
     ///
     /// * `renewed`: plans that have a new version since this moment, each with the newest before, 0
     ///   for none. Up to now that was in force.
+    /// * `restarts`: the license begins a new billing period, whatever its `on_switch` says.
     pub(crate) fn switched(
         &self,
         old: &License,
         new: &License,
         renewed: &BTreeMap<Name, u32>,
         time: LedgerTime,
+        restarts: bool,
     ) -> (Vec<SwitchedWindow>, Vec<SwitchedWindow>) {
         let switch = Switch {
             catalog: self,
@@ -186,6 +191,7 @@ impl Catalog {
             new,
             renewed,
             time,
+            restarts,
         };
         let customer = self.customers.get(&old.customer);
         let of_customer = customer.map_or(&[][..], |customer| &customer.switched);
@@ -236,14 +242,19 @@ impl Switch<'_> {
                 Some(known) if known.start == span.start => known.clone(),
                 _ => SwitchedWindow::new(limit, span),
             };
-            let on_switch = self.new.on_switch;
-            let may_enter = on_switch == OnSwitch::Reset || !switched.counted.is_empty();
-            if may_enter && !self.is_shared(limit) {
-                switched = self.enter(limit, switched, whole);
+            if self.restarts {
+                // Periods and years begin anew through the calendar, and a balance has no period.
+                let is_exempt =
+                    matches!(window, Window::BillingPeriod | Window::Year | Window::Open);
+                if !is_exempt && !self.is_shared(limit) {
+                    let start = self.time;
+                    switched = SwitchedWindow::new(limit, Span { start, ..whole });
+                }
             }
-            let goes_on = switched.start == span.start;
-            if on_switch == OnSwitch::Prorate && window != Window::Open && goes_on {
-                switched.prorate(self.units_before(limit), self.time);
+            let is_switch =
+                (&self.old.plan, self.old.version) != (&self.new.plan, self.new.version);
+            if is_switch && (!self.restarts || window == Window::Open) {
+                switched = self.switch(limit, switched, whole);
             }
             let is_plain = switched == SwitchedWindow::new(limit, span);
             if !is_plain && known != Some(&switched) {
@@ -262,6 +273,41 @@ impl Switch<'_> {
         after.extend(others);
         after.truncate(SWITCHED_MAX);
         after
+    }
+
+    /// A window after the license has switched as its `on_switch` says.
+    fn switch(&self, limit: &Limit, mut window: SwitchedWindow, whole: Span) -> SwitchedWindow {
+        let (on_switch, start) = (self.new.on_switch, window.start);
+        let may_enter = on_switch == OnSwitch::Reset || !window.counted.is_empty();
+        if may_enter && !self.is_shared(limit) {
+            window = self.enter(limit, window, whole);
+        }
+        if on_switch == OnSwitch::Prorate && window.window != Window::Open && window.start == start
+        {
+            window.prorate(self.units_before(limit), self.weighted_time(&window));
+        }
+        window
+    }
+
+    /// The time of the switch, as far into the window as it is into the part of the window in which the
+    /// limit's owner has had a license. The time before that then counts for no plan.
+    fn weighted_time(&self, window: &SwitchedWindow) -> LedgerTime {
+        let (catalog, old) = (self.catalog, self.old);
+        let created = match window.per {
+            Per::Customer => (catalog.licenses_of(&old.customer))
+                .map(|it| catalog.created_at(&it.id))
+                .min(),
+            _ => Some(catalog.created_at(&old.id)),
+        };
+        let applies = Rule::ProrationFromCreation.applies_at(catalog.cluster_version);
+        let Some(created) = created.filter(|at| applies && window.start < *at) else {
+            return self.time;
+        };
+        let passed = u128::from(self.time.since_ms(created))
+            .saturating_mul(window.end.since_ms(window.start).into())
+            .checked_div(window.end.since_ms(created).into());
+        let passed = passed.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0);
+        window.start.plus_ms(passed).max(window.until)
     }
 
     /// The window as the new plan counts in it: where the license was on that plan before, there it

@@ -8,6 +8,7 @@ use crate::model::terms::{Amount, LicenseTerms, Seats};
 use crate::protocol::admin::Item;
 use crate::protocol::item::{ItemView, PlanView};
 use crate::protocol::resources::ResourceItem;
+use crate::protocol::rules::Rule;
 use std::collections::BTreeMap;
 
 /// The most warnings about one change. An edit of a plan can concern very many licenses.
@@ -71,7 +72,24 @@ impl Catalog {
                 self.license_record(id.as_str()),
                 (&old.plan, old.version) != (plan, version),
             );
-            let mut found = lower_amounts(terms, plan_after(plan, version), now);
+            // The overrides that a better plan ends need no warning.
+            let kept = |new: Option<PlanView<'_>>| {
+                let mut terms = terms.clone();
+                if let Some((old, new)) = self.plan_view(&old.plan, old.version).zip(new)
+                    && Rule::OutgrownOverrides.applies_at(self.cluster_version)
+                {
+                    let ended = record.outgrown_by(old.limits, new.limits);
+                    terms
+                        .overrides
+                        .retain(|name, it| ended.get(name) != Some(it));
+                }
+                terms
+            };
+            let after = plan_after(plan, version);
+            let mut found = match switches {
+                true => lower_amounts(&kept(after), after, now),
+                false => lower_amounts(terms, after, now),
+            };
             if !switches {
                 let known = lower_amounts(terms, self.plan_view(plan, version), now);
                 found.retain(|warning| !known.contains(warning));
@@ -85,7 +103,7 @@ impl Catalog {
                     .filter(|_| change.seats.is_none());
                 let terms = LicenseTerms {
                     seats,
-                    ..terms.clone()
+                    ..kept(plan_after(plan, change.version))
                 };
                 found.extend(lower_amounts(
                     &terms,
@@ -108,7 +126,8 @@ impl Catalog {
     }
 
     /// Warns of each license that a file would move back to the plan that it left last. That happens when
-    /// the plan was changed by a command or a schedule, and the file was not updated.
+    /// the plan was changed by a command or a schedule, and the file was not updated. It also warns if a
+    /// file would remove a billing anchor.
     #[must_use]
     pub fn reversal_warnings(&self, items: &[Item]) -> Vec<String> {
         let warning = |item: &Item| {
@@ -125,7 +144,23 @@ impl Catalog {
                 )
             })
         };
-        bounded(items.iter().filter_map(warning).collect())
+        let of_anchor = |item: &Item| {
+            let ItemView::License(stated) = item.view() else {
+                return None;
+            };
+            let anchor = self.license_terms(stated.id.as_str()).billing_anchor?;
+            stated.terms.billing_anchor.is_none().then(|| {
+                format!(
+                    "license[{}]: the file removes its billing anchor, so its periods will follow its \
+                     billing day again. To keep them, add billing_anchor = \"{anchor}\"",
+                    stated.id
+                )
+            })
+        };
+        let warnings = items
+            .iter()
+            .flat_map(|item| [warning(item), of_anchor(item)]);
+        bounded(warnings.flatten().collect())
     }
 
     fn plan_view(&self, id: &Name, version: Option<u32>) -> Option<PlanView<'_>> {

@@ -466,7 +466,7 @@ impl Ledger {
                     ledger.sessions.absent.put(boot, v);
                 }
                 (RecordKey::ClusterId, Record::ClusterId(v)) => ledger.cluster_id.put((), v),
-                (RecordKey::Tally(id), Record::Tally(v)) => ledger.tallies.put(id, v),
+                (RecordKey::Tally(id), Record::Tally(v)) => ledger.put_tally(&id, v.0),
                 (RecordKey::Lost(id), Record::Lost(v)) => ledger.put_lost(&id, v.0),
                 (RecordKey::Credit(id), Record::Credit(v)) => ledger.put_credit(id, v.0),
                 (RecordKey::Event(number), Record::Event(v)) => ledger.events.put(number, v),

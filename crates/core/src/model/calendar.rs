@@ -181,6 +181,20 @@ impl Span {
 }
 
 impl Calendar {
+    /// The calendar of a billing anchor. Its periods begin each month on the anchor's day and at its
+    /// time, both in UTC. For [`Window::Year`], its years begin on the anchor's anniversaries.
+    pub(crate) fn of_anchor(anchor: LedgerTime, window: Window) -> Option<Self> {
+        let (date, zone) = (Self::default().date(anchor)?, ZoneRule::days_from(anchor));
+        Some(Self {
+            zone: match window {
+                Window::Year => zone.with_first_month(date.month()),
+                _ => zone,
+            },
+            billing_day: BillingDay(date.day().unsigned_abs()),
+            anew: None,
+        })
+    }
+
     /// The window that a moment lies in; `None` for a moment beyond the year 9999.
     ///
     /// Windows of one kind follow each other without gap or overlap. A day that begins with a
@@ -289,9 +303,18 @@ impl Calendar {
             let (start, end) = clock.full_hours_around(time)?;
             return Some(Span { start, end });
         }
-        let mut first = self.first_day(window, clock.date(time)?)?;
+        let first_month = clock.first_month.filter(|_| window == Window::Year);
+        let anniversary = |year, month| Some(self.billing_date(Date::new(year, month, 1).ok()?));
+        let today = clock.date(time)?;
+        let mut first = match first_month {
+            Some(month) => anniversary(today.year() - 1, month)?,
+            None => self.first_day(window, today)?,
+        };
         loop {
-            let next = self.next_first_day(window, first)?;
+            let next = match first_month {
+                Some(month) => anniversary(first.year() + 1, month)?,
+                None => self.next_first_day(window, first)?,
+            };
             let (start, end) = (clock.first_moment(first)?, clock.first_moment(next)?);
             // Clocks that go back over midnight show the old date again after the new day began.
             if time < end {

@@ -8,11 +8,12 @@ use crate::base::ids::Units;
 use crate::base::tagged::is_default;
 use crate::base::time::LedgerTime;
 use crate::model::account::Name;
-use crate::model::catalog::LicenseStatus;
+use crate::model::catalog::{Allowance, LicenseStatus};
 use core::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
@@ -265,6 +266,10 @@ pub struct LicenseTerms {
     /// The number of seats that replaces the plan's. It needs cluster version 4.
     #[serde(skip_serializing_if = "is_default")]
     pub seats: Option<u32>,
+    /// If this is set, its billing periods begin each month on this day and at this time, in UTC. It is
+    /// a whole second, and needs cluster version 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub billing_anchor: Option<LedgerTime>,
 }
 
 /// The default grace period of a `past_due` license: seven days.
@@ -290,6 +295,20 @@ pub enum Amount {
     Rate(crate::model::catalog::Pace),
     /// The number of concurrent requests.
     Permits(Units),
+}
+
+impl Amount {
+    /// Compares this with what a limit allows. Returns `None` if that is of another kind.
+    pub(crate) fn compare(self, allowance: Allowance) -> Option<Ordering> {
+        Some(match (self, allowance) {
+            (Self::Quota(own), Allowance::Quota(quota)) => own.cmp(&quota.units),
+            (Self::Rate(own), Allowance::Rate(it)) => {
+                (own.rate, own.burst).cmp(&(it.rate, it.burst))
+            }
+            (Self::Permits(own), Allowance::Permits(permits)) => own.cmp(&permits),
+            _ => return None,
+        })
+    }
 }
 
 /// Restrictions of one key.

@@ -7,6 +7,7 @@ use crate::model::account::Name;
 use crate::model::calendar::{Calendar, Span};
 use crate::model::window::Window;
 use crate::model::zone::ZoneRule;
+use jiff::civil::Date;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -28,19 +29,80 @@ pub struct Phase {
     /// The name of the first period, if a license's change of calendar began it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub first_period: Option<Name>,
+    /// The billing anchor that the calendar comes from. This and the next fields need cluster version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub anchor: Option<LedgerTime>,
+    /// True if its first period was begun at once, which ended the one before it early.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_cut: bool,
+    /// The greatest name of a period up to the last one that was begun at once. A month can then have
+    /// several periods, so later ones get a name that sorts after this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub named_through: Option<Name>,
 }
 
 impl Phase {
-    /// True if both have the same billing day, and the same time zone by name or by rule.
-    pub(crate) fn agrees_with(&self, other: &Self) -> bool {
-        self.calendar.billing_day == other.calendar.billing_day
-            && (self.time_zone == other.time_zone || self.calendar.zone == other.calendar.zone)
+    /// The calendar of a time zone and a billing day that have always been the same.
+    #[must_use]
+    pub fn new(calendar: Calendar, time_zone: Arc<str>) -> Self {
+        Self {
+            from: LedgerTime(0),
+            calendar,
+            time_zone,
+            first_period: None,
+            anchor: None,
+            is_cut: false,
+            named_through: None,
+        }
     }
 
-    /// True if both have exactly the same billing day and time zone.
-    pub(crate) fn has_settings_of(&self, other: &Self) -> bool {
+    /// This calendar, or that of a billing anchor if there is one.
+    pub(crate) fn anchored(self, anchor: Option<LedgerTime>) -> Self {
+        match anchor.and_then(|at| Calendar::of_anchor(at, Window::BillingPeriod)) {
+            Some(calendar) => Self {
+                anchor,
+                ..Self::new(calendar, "UTC".into())
+            },
+            None => self,
+        }
+    }
+
+    /// True if both have the same billing day, and the same time zone by name or by rule.
+    pub(crate) fn agrees_with(&self, other: &Self) -> bool {
+        let has_name = self.time_zone == other.time_zone && self.anchor == other.anchor;
         self.calendar.billing_day == other.calendar.billing_day
+            && (has_name || self.calendar.zone == other.calendar.zone)
+    }
+
+    /// True if both have exactly the same billing day, time zone and anchor.
+    pub(crate) fn has_settings_of(&self, other: &Self) -> bool {
+        (self.calendar.billing_day, self.anchor) == (other.calendar.billing_day, other.anchor)
             && (&self.time_zone, &self.calendar.zone) == (&other.time_zone, &other.calendar.zone)
+    }
+
+    /// The name of this phase's period that begins at `start`.
+    pub(crate) fn name_of(&self, start: LedgerTime) -> Option<Name> {
+        let name = match &self.first_period {
+            Some(name) if start == self.from => return Some(name.clone()),
+            _ if self
+                .calendar
+                .whole_span(Window::BillingPeriod, start)?
+                .start
+                == start =>
+            {
+                month_of(self.calendar.date_of_boundary(start)?)
+            }
+            _ => return Name::new(&self.calendar.date(start)?.to_string()).ok(),
+        };
+        self.unused_name(name, self.calendar.date_of_boundary(start)?, start)
+    }
+
+    /// The usual name of a period. If that may be taken, this is its first day or its first moment.
+    fn unused_name(&self, usual: String, day: Date, start: LedgerTime) -> Option<Name> {
+        let taken = self.named_through.as_ref().map(Name::as_str);
+        let mut names = [usual, day.to_string()].into_iter();
+        let name = names.find(|name| Some(name.as_str()) > taken);
+        Name::new(&name.unwrap_or_else(|| start.to_string())).ok()
     }
 
     fn period(&self, time: LedgerTime) -> Option<Span> {
@@ -49,6 +111,7 @@ impl Phase {
 
     /// The same calendar with a first period that begins at `from`.
     fn beginning(mut self, from: LedgerTime) -> Self {
+        self.is_cut &= self.from == from;
         (self.from, self.calendar.anew) = (from, Some(from));
         self
     }
@@ -61,13 +124,18 @@ impl Phase {
         if new.date_of_boundary(boundary)? <= old_end || boundary.since_ms(from) <= SLIVER_MS {
             new.zone = new.zone.with_early_boundary(boundary)?;
         }
-        let mut name = old_end.to_string();
-        if new.billing_date(old_end) == old_end {
-            name.truncate("2027-01".len());
-        }
-        phase.first_period = Name::new(&name).ok();
+        let name = match new.billing_date(old_end) == old_end {
+            true => month_of(old_end),
+            false => old_end.to_string(),
+        };
+        phase.first_period = phase.unused_name(name, old_end, from);
         Some(phase)
     }
+}
+
+/// The month of a date, such as `2027-01`.
+fn month_of(day: Date) -> String {
+    format!("{:04}-{:02}", day.year(), day.month())
 }
 
 /// The calendars of one owner's billing periods.
@@ -150,11 +218,56 @@ impl Timeline {
     }
 
     /// Lets the periods from `from` on follow the calendar `new`.
-    pub(crate) fn change(&mut self, new: Phase, from: LedgerTime) {
+    pub(crate) fn change(&mut self, mut new: Phase, from: LedgerTime) {
         self.later.retain(|phase| phase.from < from);
+        new.named_through.clone_from(&self.at(from).named_through);
         if let Some(phase) = new.after(&self.at(from).calendar, from) {
             self.push(phase);
         }
+    }
+
+    /// Ends the running period at `now`, and lets the next ones follow the anchored calendar `new`.
+    /// `taken` is the greatest name that a period has had. Returns `None` beyond the year 9999.
+    pub(crate) fn cut(&mut self, new: Phase, now: LedgerTime, taken: Option<Name>) -> Option<()> {
+        let mut phase = new.beginning(now);
+        let boundary = phase.period(now)?.end;
+        if boundary.since_ms(now) <= SLIVER_MS {
+            phase.calendar.zone = phase.calendar.zone.with_early_boundary(boundary)?;
+        }
+        let today = Calendar::default().date(now)?;
+        phase.named_through = taken.max(self.at(now).named_through.clone());
+        phase.first_period = phase.unused_name(month_of(today), today, now);
+        phase.named_through = phase.named_through.max(phase.first_period.clone());
+        phase.is_cut = true;
+        self.later.retain(|phase| phase.from < now);
+        self.push(phase);
+        Some(())
+    }
+
+    /// True if a period was begun at once at this moment.
+    pub(crate) fn was_cut_at(&self, time: LedgerTime) -> bool {
+        let phase = self.at(time);
+        phase.is_cut && phase.from == time
+    }
+
+    /// The calendar of the `year` window at `time`, and the moment at which it is replaced. `plain` is
+    /// the one that years follow while there is no anchor. A new anchor or a cut begins a year.
+    pub(crate) fn years(&self, plain: Calendar, time: LedgerTime) -> (Calendar, LedgerTime) {
+        let (mut anchor, mut from, mut until) = (self.first.anchor, None, LedgerTime::NEVER);
+        for phase in &self.later {
+            if phase.anchor == anchor && !phase.is_cut {
+                continue;
+            }
+            if time < phase.from {
+                until = phase.from;
+                break;
+            }
+            (anchor, from) = (phase.anchor, Some(phase.from));
+        }
+        let anchored = anchor.and_then(|at| Calendar::of_anchor(at, Window::Year));
+        let mut calendar = anchored.unwrap_or(plain);
+        calendar.anew = from.or(calendar.anew);
+        (calendar, until)
     }
 
     /// Takes over the periods of `other` from `from` on. Phases that have not begun by `now` are dropped.

@@ -28,6 +28,11 @@ pub enum ResourceItem {
         /// The change that replaces the scheduled one. `None` cancels it.
         change: Option<ScheduledChange>,
     },
+    /// A license that the same change states ends its running period, and begins the next. If it states
+    /// no billing anchor, that becomes the present. This and the next need cluster version 5.
+    NewPeriod(Name),
+    /// A license that the same change states expires when its running period ends.
+    ExpireAtPeriodEnd(Name),
 }
 
 /// New labels for a customer or key.
@@ -90,6 +95,8 @@ impl ResourceItem {
         match self {
             Self::Labels(change) => format!("{}.name or metadata", change.owner.field()),
             Self::Schedule { license, .. } => format!("license[{license}].scheduled"),
+            Self::NewPeriod(license) => format!("license[{license}].new_period"),
+            Self::ExpireAtPeriodEnd(license) => format!("license[{license}].expires"),
             Self::Guard(_) => "request".to_owned(),
         }
     }

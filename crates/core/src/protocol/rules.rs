@@ -87,4 +87,18 @@ rules! {
     CheckedImports: 5,
     /// The accounts of the plain rate limiter have the limits that their ids spell.
     Limiter: 5,
+    /// A segment ends with its license, and usage from after that end belongs to the license's last period.
+    LicenseEnds: 5,
+    /// Neither usage under an earlier, larger quota nor free usage takes away credits or billed overage.
+    UsableCredits: 5,
+    /// Late usage is free if it is within its quota, but later usage has taken its place.
+    FreeDisplacement: 5,
+    /// The counts of a window with billed overage are kept for as long as a report can be dated into it.
+    KeptCounts: 5,
+    /// Proration leaves out the time before a license existed.
+    ProrationFromCreation: 5,
+    /// An override that raised a limit ends when its license moves to a plan that gives more.
+    OutgrownOverrides: 5,
+    /// A license can have a billing anchor, and can begin a period at once.
+    Anchors: 5,
 }

@@ -93,8 +93,7 @@ pub(crate) fn records() -> Vec<(CatalogKey, CatalogRecord)> {
         terms: license_terms(),
         past_due_since: Some(LedgerTime(3)),
         ended_through: Some(LedgerTime(1003)),
-        stopped_at: None,
-        scheduled: None,
+        ..LicenseRecord::default()
     };
     vec![
         (

@@ -431,9 +431,8 @@ fn assert_file(file: &str, text: &str) {
 fn calendar_record() -> (CatalogKey, CatalogRecord) {
     let phase = |from, first_period| Phase {
         from: LedgerTime(from),
-        calendar: Calendar::default(),
-        time_zone: "UTC".into(),
         first_period,
+        ..Phase::new(Calendar::default(), "UTC".into())
     };
     let mut record = CalendarRecord::from(phase(0, None));
     record

@@ -11,11 +11,11 @@ use tollgate_core::ledger::billing::split::MeterUsage;
 use tollgate_core::ledger::billing::statement::{self, Line};
 use tollgate_core::model::account::Name;
 
-/// The closed statements, and those that `--include-empty` adds for the first `licenses` licenses.
+/// The closed statements, and those that `--include-empty` adds for the licenses with these numbers.
 ///
 /// # Panics
 /// Panics if a period has two statements, or the usage records do not add up to their statement.
-pub(super) fn statements(cluster: &Cluster, licenses: usize) -> Statements {
+pub(super) fn statements(cluster: &Cluster, licenses: impl Iterator<Item = usize>) -> Statements {
     // A replica that never writes a checkpoint keeps the whole archive in memory.
     let mut ledger = Ledger::new(Incarnation(1));
     for (index, committed) in (1..).zip(&cluster.world.raft.log) {
@@ -75,7 +75,7 @@ pub(super) fn statements(cluster: &Cluster, licenses: usize) -> Statements {
         records.is_empty(),
         "usage records are on no statement: {records:?}"
     );
-    for license in (0..licenses).map(|it| name(&format!("l{it}"))) {
+    for license in licenses.map(|it| name(&format!("l{it}"))) {
         let months = (0..36).map(|it| name(&format!("{}-{:02}", 2027 + it / 12, 1 + it % 12)));
         for period in months.flat_map(|month| ledger.periods_in_use(&license, &month)) {
             let empty = || convert(&ledger.draft(&license, &period).expect("the license exists"));

@@ -1,18 +1,21 @@
 //! Compares the product's statements with those of an independent model, over random histories.
 //!
 //! `play` acts out a history on a cluster with real edges, `model` computes its statements from the
-//! rules in the manual, and `issued` reads those of the product. They must be equal.
+//! rules in the manual, and `issued` reads those of the product. They must be equal. Before that,
+//! `rules` checks what a customer can expect of any bill, without the model.
 
 mod issued;
 mod model;
 mod play;
+mod rules;
 
 use super::campaign::caught;
 use super::situations::Reached;
 use super::{Broken, Run};
-use model::{Event, Model, Statements, Time};
-use play::Player;
+use model::{Model, Statements, Time};
+use play::{Customer, Player};
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 use tollgate_core::base::time::LedgerTime;
 
 /// Plays the history of a seed, and compares its statements.
@@ -27,16 +30,29 @@ pub fn tell(seed: u64) -> (Run, Vec<String>) {
     let mut player = Player::new(seed);
     let run = caught(seed, || compare(seed, &mut player));
     let mut events = player.remarks.clone();
-    events.extend(
-        player
-            .history
-            .iter()
-            .map(|(time, event)| (*time, format!("{event:?}"))),
-    );
-    events.sort_by_key(|(time, _)| *time);
     let mut lines = vec![format!("{:?}", player.setup)];
+    for customer in player.customers() {
+        let line =
+            |time: &Time, what: &dyn Debug| (*time, format!("c{} {what:?}", customer.number));
+        lines.push(format!(
+            "c{} {:?}",
+            customer.number, customer.first_calendar
+        ));
+        events.extend(customer.history.iter().map(|(time, it)| line(time, it)));
+        events.extend(
+            customer
+                .observations
+                .iter()
+                .map(|(time, it)| line(time, it)),
+        );
+    }
+    events.sort_by_key(|(time, _)| *time);
     lines.extend(events.iter().map(|(time, text)| format!("{time} {text}")));
-    lines.extend(rows(&expected(&player, &[])));
+    lines.extend(
+        player
+            .customers()
+            .flat_map(|it| rows(&expected(&player, it, &[]))),
+    );
     (
         run,
         lines.iter().map(|line| with_timestamps(line)).collect(),
@@ -45,45 +61,57 @@ pub fn tell(seed: u64) -> (Run, Vec<String>) {
 
 fn compare(seed: u64, player: &mut Player) -> Run {
     player.play();
-    let licenses = player.history.iter().filter_map(|(_, event)| match event {
-        Event::License(number, ..) => Some(number + 1),
-        _ => None,
+    let licenses = player.customers().flat_map(Customer::license_numbers);
+    let all = issued::statements(&player.cluster, licenses);
+    let broken = player.customers().find_map(|customer| {
+        let numbers = customer.license_numbers();
+        let own = all
+            .iter()
+            .filter(|((license, _), _)| numbers.contains(license));
+        let own = own
+            .map(|((license, period), it)| ((license - numbers.start, period.clone()), it.clone()));
+        let own: Statements = own.collect();
+        let is_template = player.setup.template.is_some();
+        rules::broken(&customer.history, &customer.observations, &own, is_template)
+            .or_else(|| Some(("bill", differences(player, customer, &rows(&own))?)))
+            .map(|(check, text)| Broken {
+                check,
+                text: with_timestamps(&format!("c{}: {text}", customer.number)),
+                story: Vec::new(),
+            })
     });
-    let issued = rows(&issued::statements(
-        &player.cluster,
-        licenses.max().unwrap_or(0),
-    ));
-    let differences = possible_losses(&player.at_risk).into_iter().map(|lost| {
-        let expected = rows(&expected(player, &lost));
-        let side = |row| {
-            if issued.contains(row) {
-                "product"
-            } else {
-                "model  "
-            }
-        };
-        let rows = expected.symmetric_difference(&issued);
-        rows.map(|row| format!("\n  {} {}", side(row), with_timestamps(row)))
-            .collect::<String>()
-    });
-    let closest = differences
-        .min_by_key(String::len)
-        .filter(|it| !it.is_empty());
     let world = &player.cluster.world;
     Run {
         seed,
         trace: world.story.hash.value(),
-        broken: closest.map(|rows| Broken {
-            check: "bill",
-            text: format!("the statements differ{rows}"),
-            story: Vec::new(),
-        }),
+        broken,
         virtual_ms: world.now - world.slept_ms,
         checks: world.checks,
         entries: world.raft.index(),
         reached: Reached::default(),
         scenario: String::new(),
     }
+}
+
+/// Describes how a customer's statements differ from the closest that the model allows, if they do.
+fn differences(player: &Player, customer: &Customer, issued: &BTreeSet<String>) -> Option<String> {
+    let side = |row: &String| {
+        if issued.contains(row) {
+            "product"
+        } else {
+            "model  "
+        }
+    };
+    let differences = possible_losses(&customer.at_risk).into_iter().map(|lost| {
+        let expected = rows(&expected(player, customer, &lost));
+        let rows = expected.symmetric_difference(issued);
+        rows.map(|row| format!("\n  {} {row}", side(row)))
+            .collect::<String>()
+    });
+    let closest = differences
+        .min_by_key(String::len)
+        .filter(|it| !it.is_empty());
+    closest.map(|rows| format!("the statements differ{rows}"))
 }
 
 /// Each crash loses the usage at risk from some request on, or none of it. Without a crash, the only
@@ -98,9 +126,9 @@ fn possible_losses(at_risk: &[Vec<usize>]) -> Vec<Vec<usize>> {
 }
 
 /// The model's statements for a history without the events at some places.
-fn expected(player: &Player, lost: &[usize]) -> Statements {
-    let mut model = Model::new(player.setup.calendar, player.setup.grace);
-    for (place, (time, event)) in player.history.iter().enumerate() {
+fn expected(player: &Player, customer: &Customer, lost: &[usize]) -> Statements {
+    let mut model = Model::new(customer.first_calendar, player.setup.grace);
+    for (place, (time, event)) in customer.history.iter().enumerate() {
         if !lost.contains(&place) {
             model.apply(*time, event.clone());
         }

@@ -124,9 +124,15 @@ macro_rules! catalog_entries {
                 time_zone: [String],
                 /// Its own billing day. By default it has the customer's.
                 billing_day: [u8],
+                /// A time such as `2027-01-20T14:37:00Z`. Its billing periods then begin each month on that
+                /// day and at that time in UTC, whatever its billing day and its time zone are.
+                billing_anchor: [String],
+                /// Ends the running billing period now, and begins the next with whole quotas. It sets the
+                /// anchor to now, unless the request has one. Only an update of one license accepts it.
+                new_period: [bool],
                 /// What a change of plan does to open windows: `keep` (the default), `prorate` or `reset`.
                 on_switch: [String],
-                /// When it stops working, as a date or a time such as `2027-12-31T18:00:00Z`.
+                /// When it stops working: `period-end`, a date, or a time such as `2027-12-31T18:00:00Z`.
                 expires: [String],
                 /// How long it keeps working after it becomes `past_due`. The default is `7d`.
                 past_due_grace: [String],

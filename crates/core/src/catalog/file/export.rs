@@ -366,6 +366,7 @@ impl From<&LicenseTerms> for LicenseEntry {
             past_due_grace_ms,
             overrides,
             seats,
+            billing_anchor,
         } = terms;
         let overrides = overrides.iter().map(|(limit, stated)| {
             let mut entry = OverrideEntry {
@@ -384,6 +385,7 @@ impl From<&LicenseTerms> for LicenseEntry {
         });
         Self {
             expires: expires.map(Field::text),
+            billing_anchor: billing_anchor.map(Field::text),
             past_due_grace: past_due_grace_ms.map(duration),
             overrides: overrides.collect(),
             seats: seats.and_then(|seats| number(seats.into())),

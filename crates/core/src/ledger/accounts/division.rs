@@ -2,7 +2,8 @@
 //!
 //! The units of one [`Admitted`] counted in all of its quotas, so each quota includes the first few of
 //! them and none after those. A unit is included if every quota includes it. Otherwise a credit pays
-//! for it if possible, and the rest is overage or grace.
+//! for it if possible, and the rest is overage or grace. A unit that is only
+//! [displaced](super::inclusion) is always grace.
 //!
 //! A credit pays whether or not an account holds it. Holds only bound what accounts can lease.
 
@@ -19,6 +20,7 @@ use crate::model::catalog::Overage;
 use crate::model::terms::UNCAPPED;
 use crate::planted::planted;
 use crate::protocol::command::SpentLine;
+use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -66,8 +68,10 @@ struct Dividing<'a> {
     line: &'a SpentLine,
     tally: Tally,
     terms: QuotaTerms,
-    /// The units that this quota does not include.
+    /// The units that are beyond this quota.
     beyond: Units,
+    /// The units that are within it, and are still not included.
+    displaced: Units,
     /// The credits that no account held before the units were paid.
     unheld: Units,
     paid: Units,
@@ -162,6 +166,14 @@ impl AccountLayer {
             };
             *part = part.saturating_add(units);
         }
+        let not_included = quotas[..enforced]
+            .iter()
+            .map(|it| it.beyond.saturating_add(it.displaced));
+        let displaced = not_included
+            .max()
+            .unwrap_or(0)
+            .saturating_sub(beyond.total());
+        beyond.grace = beyond.grace.saturating_add(displaced);
         quotas.into_iter().for_each(|quota| self.record(quota));
         beyond
     }
@@ -180,6 +192,9 @@ impl AccountLayer {
             .terms
             .or_else(|| self.latest_terms(account, &row, &tally))?;
         tally.terms.get_or_insert(terms);
+        let kind = self
+            .follows(Rule::FreeDisplacement)
+            .then_some(terms.overage);
         if admitted.is_trial && terms.overage == Overage::Bill {
             terms.overage = Overage::Grace;
         }
@@ -189,8 +204,14 @@ impl AccountLayer {
         planted!(overage_uses_up_a_larger_quota, {
             total = total.saturating_add(tally.overage_total());
         });
-        let included = tally.sizes.include((since, terms.included), units, total);
-        let beyond = units.saturating_sub(included);
+        let size = (since, (terms.included, kind));
+        let within = kind.map(|_| tally.sizes.within(size, units, total));
+        let included = tally.sizes.include(size, units, total);
+        let mut displaced = within.unwrap_or(0).saturating_sub(included);
+        planted!(displaced_units_billed, {
+            displaced = 0;
+        });
+        let beyond = units.saturating_sub(included).saturating_sub(displaced);
         let unheld = match beyond {
             0 => 0,
             _ => self.unheld_credits(account),
@@ -201,6 +222,7 @@ impl AccountLayer {
             tally,
             terms,
             beyond,
+            displaced,
             unheld,
             paid: 0,
             paid_from_held: 0,
@@ -214,6 +236,7 @@ impl AccountLayer {
             mut tally,
             terms,
             beyond,
+            displaced,
             unheld,
             paid,
             paid_from_held,
@@ -235,6 +258,7 @@ impl AccountLayer {
             _ => paid.min(taken),
         };
         tally.add_beyond(credits, (terms.overage, beyond.saturating_sub(credits)));
+        tally.add_beyond(0, (Overage::Reject, displaced));
         tally.within_cap = tally.overage_total().min(terms.cap).max(tally.within_cap);
         let above_cap = tally.overage_total().saturating_sub(tally.cap(terms));
         tally.forgiven = tally

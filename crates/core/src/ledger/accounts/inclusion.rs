@@ -2,10 +2,13 @@
 //!
 //! Units do not arrive in the order of their admission. A job that began under a small plan can be
 //! settled after much usage under a large one. A window nevertheless includes as many units as if
-//! they had arrived in the order of the changes to the catalog.
+//! they had arrived in the order of the changes to the catalog. Late units that are within their own
+//! quota, but find its room taken by later ones, are *displaced*.
 
 use crate::base::ids::Units;
+use crate::base::tagged::is_default;
 use crate::base::time::LedgerTime;
+use crate::model::catalog::Overage;
 use serde::{Deserialize, Serialize};
 
 /// The most changes that an account remembers. Usage from before them counts as one span.
@@ -22,14 +25,33 @@ struct QuotaSize {
     quota: Units,
     /// The units that are included of those admitted before `since`.
     before: Units,
+    /// What happened beyond the quota. It is recorded from cluster version 5 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    overage: Option<Overage>,
 }
 
+/// The size of a quota and its kind of overage.
+pub(super) type Terms = (Units, Option<Overage>);
+
 impl QuotaSizes {
+    /// How many of `units` are within their quota, if usage under later terms is left out. Call this
+    /// before [`Self::include`], with the same arguments.
+    pub(super) fn within(
+        &self,
+        (since, terms): (Option<LedgerTime>, Terms),
+        units: Units,
+        total: Units,
+    ) -> Units {
+        let is_later = |it: &&QuotaSize| Some(it.since) > since && (it.quota, it.overage) != terms;
+        let before = self.0.iter().find(is_later).map_or(total, |it| it.before);
+        terms.0.saturating_sub(before).min(units)
+    }
+
     /// Returns how many of `units` an account includes, in addition to the `total` so far. They were
     /// admitted under `quota`, which held from `since` on, or from the window's start for `None`.
     pub(super) fn include(
         &mut self,
-        (since, quota): (Option<LedgerTime>, Units),
+        (since, (quota, overage)): (Option<LedgerTime>, Terms),
         units: Units,
         total: Units,
     ) -> Units {
@@ -42,6 +64,7 @@ impl QuotaSizes {
                 since,
                 quota,
                 before,
+                overage,
             });
         }
         let fill =
@@ -72,7 +95,7 @@ mod tests {
         let (mut sizes, mut total) = (QuotaSizes::default(), 0);
         arrivals.map(|(since, quota, units)| {
             let since = (since > 0).then_some(LedgerTime(since));
-            let included = sizes.include((since, quota), units, total);
+            let included = sizes.include((since, (quota, None)), units, total);
             total += included;
             included
         })

@@ -27,10 +27,12 @@ impl AccountLayer {
         let charged = self.accounts.update(account, |row| {
             let taken = units.min(row.unsettled(limit)).min(row.excess);
             row.excess = row.excess.saturating_sub(taken);
-            (taken, taken > 0 && row.committed() > limit)
+            (taken, *row)
         });
         self.recount_lost(account, lost);
-        let (taken, is_overdrawn) = charged.unwrap_or_default();
+        let (taken, row) = charged.unwrap_or_default();
+        let is_overdrawn =
+            row.out > 0 && self.limit(account).is_some_and(|it| row.committed() > it);
         if self.terms_of(account).is_some_and(|terms| terms.shadow) {
             // The shadow limit would have admitted these units.
             (self.tallies).update(account, |it| it.shadow = it.shadow.saturating_sub(taken));

@@ -6,14 +6,16 @@ use super::{AccountLayer, Row};
 use crate::base::ids::Units;
 use crate::catalog::QuotaTerms;
 use crate::model::account::AccountId;
-use crate::model::catalog::QUOTA_MAX;
+use crate::model::catalog::{Overage, QUOTA_MAX};
+use crate::model::terms::UNCAPPED;
+use crate::planted::planted;
 use crate::protocol::rules::Rule;
 
 /// What an account can have at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supply {
     /// The hard bound: the quota, plus the credits that the account has taken or can take, plus the
-    /// overage cap.
+    /// overage cap. It is higher by the usage that uses up none of these, such as that of a larger plan.
     pub limit: Units,
     /// The amount that pools, leases and recalls are sized by. Without overage this is the limit.
     /// With overage it is the quota and the credits, or what was used and leased if that is more,
@@ -83,15 +85,43 @@ impl AccountLayer {
         self.credits_left(account, &Tally::default()).0
     }
 
+    /// The part of an account's overage cap that is left. Only overage of the present kind uses it up. The
+    /// free overage of a trial has the same cap, for as long as the trial lasts.
+    fn cap_left(&self, account: &AccountId, tally: &Tally, terms: QuotaTerms) -> Units {
+        let of_kind = |kind| tally.overage.get(&kind).copied().unwrap_or(0);
+        let left = terms.cap.saturating_sub(of_kind(terms.overage));
+        let grace = of_kind(Overage::Grace);
+        planted!(grace_uses_up_the_cap, {
+            return terms.cap.saturating_sub(tally.overage_total());
+        });
+        let may_be_used_up = terms.overage == Overage::Bill && terms.cap != UNCAPPED && grace > 0;
+        match may_be_used_up && self.catalog.is_in_trial(account) {
+            true => left.saturating_sub(grace),
+            false => left,
+        }
+    }
+
     pub(super) fn supply_under(&self, account: &AccountId, row: &Row, terms: QuotaTerms) -> Supply {
         let none = Tally::default();
         let tally = self.tally(account).unwrap_or(&none);
         let (unspent, may_grow) = self.credits_left(account, tally);
         let add = |one: Units, other: Units| one.saturating_add(other).min(QUOTA_MAX);
-        let paid = add(terms.included, add(tally.credits, unspent));
-        let limit = add(paid, tally.cap(terms));
+        let quota_left = self.quota_left(tally, tally.used(row), terms);
+        let mut paid = add(terms.included, add(tally.credits, unspent));
+        let mut limit = add(paid, tally.cap(terms));
+        if self.follows(Rule::UsableCredits) {
+            // However the settled units were divided, what is left of each kind can still be used.
+            let mut left = add(
+                row.settled.saturating_sub(row.excess),
+                add(quota_left, unspent),
+            );
+            planted!(earlier_usage_takes_credits, {
+                left = left.saturating_sub(unspent);
+            });
+            paid = paid.max(left);
+            limit = limit.max(add(left, self.cap_left(account, tally, terms)));
+        }
         let unsettled = row.unsettled(limit);
-        let quota_left = tally.quota_left(tally.used(row), terms);
         let before_overage = add(quota_left, unspent).min(unsettled);
         let forfeited = match self.lost(account) {
             lost if lost > 0 && !self.catalog.refunds(account) => lost,

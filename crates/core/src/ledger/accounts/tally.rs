@@ -39,7 +39,7 @@ pub struct Tally {
     #[serde(skip_serializing_if = "is_default")]
     pub held: BTreeMap<u64, Units>,
     /// The units beyond the quota and the credits, by the overage that was in force. Those under
-    /// `reject` were used without a lease, or were leased before the quota was lowered.
+    /// `reject` were used without a lease, were leased before the quota was lowered, or are displaced.
     #[serde(skip_serializing_if = "is_default")]
     pub overage: BTreeMap<Overage, Units>,
     /// The units that a shadow limit let through without a lease. They count as nothing else.
@@ -59,6 +59,9 @@ pub struct Tally {
     /// even if that comes with a lower cap.
     #[serde(skip_serializing_if = "is_default")]
     pub within_cap: Units,
+    /// True if the account's count is final, and is kept for late reports. It needs cluster version 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_kept: bool,
 }
 
 impl Tally {
@@ -86,26 +89,9 @@ impl Tally {
         reported.saturating_sub(self.shadow)
     }
 
-    /// The part of the quota that is left after `used` units. Overage beyond the present cap counts
-    /// against the quota, as it does in the account's limit. Otherwise an account whose quota was
-    /// raised could lease against credits without holding them.
-    pub(super) fn quota_left(&self, used: Units, terms: QuotaTerms) -> Units {
-        let overage = self.overage_total().min(self.cap(terms));
-        let taken = used.saturating_sub(self.credits).saturating_sub(overage);
-        terms.included.saturating_sub(taken)
-    }
-
     /// The overage that the account's limit has room for.
     pub(super) fn cap(&self, terms: QuotaTerms) -> Units {
         terms.cap.max(self.within_cap).saturating_add(self.forgiven)
-    }
-
-    /// How much of the quota is taken after `used` units, in percent. It is `None` for a quota of 0.
-    fn percent_taken(&self, used: Units, terms: QuotaTerms) -> Option<u128> {
-        let taken = terms.included.saturating_sub(self.quota_left(used, terms));
-        u128::from(taken)
-            .saturating_mul(100)
-            .checked_div(terms.included.into())
     }
 
     /// Sets aside what a shadow limit let through, and returns the units that count in the quota.
@@ -164,6 +150,27 @@ impl AccountLayer {
         self.tallies.get(account).map(|tally| &tally.0)
     }
 
+    /// The part of an account's quota that is left after `used` units.
+    pub(super) fn quota_left(&self, tally: &Tally, used: Units, terms: QuotaTerms) -> Units {
+        let mut overage = tally.overage_total();
+        if !self.follows(Rule::UsableCredits) {
+            // Overage beyond the present cap counts against the quota, as it does in the account's limit.
+            overage = overage.min(tally.cap(terms));
+        }
+        let taken = used.saturating_sub(tally.credits).saturating_sub(overage);
+        terms.included.saturating_sub(taken)
+    }
+
+    /// How much of the quota is taken after `used` units, in percent. It is `None` for a quota of 0.
+    fn percent_taken(&self, tally: &Tally, used: Units, terms: QuotaTerms) -> Option<u128> {
+        let taken = terms
+            .included
+            .saturating_sub(self.quota_left(tally, used, terms));
+        u128::from(taken)
+            .saturating_mul(100)
+            .checked_div(terms.included.into())
+    }
+
     /// The present terms of an account, or the last ones if it has none or its window is over.
     pub(super) fn latest_terms(
         &self,
@@ -204,12 +211,15 @@ impl AccountLayer {
             is_raised = false;
         });
         if let Some(stored) = stored.filter(|_| is_raised && self.follows(Rule::LaterEvents)) {
-            let taken =
-                stored.percent_taken(stored.used(&row).saturating_sub(reported.units()), terms);
+            let taken = self.percent_taken(
+                stored,
+                stored.used(&row).saturating_sub(reported.units()),
+                terms,
+            );
             let is_kept = |it: &u8| *it <= stored.reached && taken >= Some((*it).into());
             tally.reached = THRESHOLDS.into_iter().rfind(is_kept).unwrap_or(0);
         }
-        let quota_left = tally.quota_left(tally.used(&row), terms);
+        let quota_left = self.quota_left(&tally, tally.used(&row), terms);
         let uncovered = row.out.saturating_sub(quota_left);
         self.hold_credits(account, &mut tally, uncovered);
         // Anybody can open accounts per address or of the limiter, and their events would displace all others.
@@ -244,7 +254,7 @@ impl AccountLayer {
         let terms = self.latest_terms(account, row, &tally)?;
         let units = tally.count_shadow(reported, terms);
         let used_before = tally.used(row).saturating_sub(units);
-        let beyond = units.saturating_sub(tally.quota_left(used_before, terms));
+        let beyond = units.saturating_sub(self.quota_left(&tally, used_before, terms));
         if beyond > 0 {
             let wanted = tally.held_total().max(beyond);
             self.hold_credits(account, &mut tally, wanted);
@@ -347,7 +357,7 @@ impl AccountLayer {
         had_overage: bool,
     ) {
         let (quota, used) = (terms.included, tally.used(row));
-        let percent_taken = tally.percent_taken(used, terms);
+        let percent_taken = self.percent_taken(tally, used, terms);
         for percent in THRESHOLDS {
             if tally.reached < percent && percent_taken >= Some(percent.into()) {
                 tally.reached = percent;

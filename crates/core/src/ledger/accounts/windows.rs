@@ -9,19 +9,24 @@
 //!
 //! All times are ledger time, so every replica decides the same way. Units that are still
 //! outstanding when the count becomes final *lapse*, because no edge can spend them any more. A row
-//! with late usage is the adjustment for its window, and is kept for [`ADJUSTMENT_KEPT_MS`]. No
-//! message is sent at a window boundary, because edges compute boundaries themselves.
+//! with late usage is the adjustment for its window, and is kept for [`ADJUSTMENT_KEPT_MS`]. So is
+//! one with billed overage and a window of a day or more, because a report that is dated into a forgotten
+//! window would get a second quota. No message is sent at a window boundary, because edges compute
+//! boundaries themselves.
 //!
 //! Windows shorter than an hour make many rows, so their count is final after [`SHORT_GRACE_MS`],
 //! and late usage does not keep their rows. It is still billed through the usage records.
 
+use super::tally::Tally;
 use super::usage::USAGE_RETENTION_HOURS;
 use super::{AccountLayer, Row};
 use crate::base::ids::Units;
-use crate::base::time::LedgerTime;
+use crate::base::tagged::Tagged;
+use crate::base::time::{HOUR_MS, LedgerTime};
 use crate::ledger::tables::alarms::Alarm;
 use crate::model::account::{AccountId, Environment, Name};
 use crate::model::calendar::{GRACE_MS, Span};
+use crate::model::catalog::Overage;
 use crate::model::window::Window;
 use crate::planted::planted;
 use crate::protocol::rules::Rule;
@@ -59,20 +64,26 @@ pub enum WindowState {
 }
 
 /// Accounts whose window ends, by when something is to be done for them: a function of their rows
-/// alone.
+/// and tallies alone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DueWindows(BTreeSet<(LedgerTime, AccountId)>);
 
 impl DueWindows {
-    /// Takes in a row that was written.
-    pub(crate) fn add(&mut self, account: &AccountId, row: &Row) {
+    fn add(&mut self, account: &AccountId, row: &Row, is_kept: bool) {
         if row.ends_at != LedgerTime::NEVER {
-            self.0.insert((due_at(account, row), account.clone()));
+            self.0
+                .insert((due_at(account, row, is_kept), account.clone()));
         }
     }
 
+    /// Removes a row, whether or not it is kept.
     fn remove(&mut self, account: &AccountId, row: &Row) {
-        self.0.remove(&(due_at(account, row), account.clone()));
+        self.0
+            .remove(&(due_at(account, row, false), account.clone()));
+        if row.closed {
+            self.0
+                .remove(&(due_at(account, row, true), account.clone()));
+        }
     }
 
     fn first(&self, time: LedgerTime) -> Option<&AccountId> {
@@ -98,16 +109,29 @@ fn grace_ms(window: Window) -> u64 {
 }
 
 /// When a row is closed, or removed if it is closed.
-fn due_at(account: &AccountId, row: &Row) -> LedgerTime {
+fn due_at(account: &AccountId, row: &Row, is_kept: bool) -> LedgerTime {
     let id = account.parts().window;
     let closes_at = row.ends_at.plus_ms(grace_ms(id.window()));
     if !row.closed {
         return closes_at;
     }
+    let length_ms = row.ends_at.since_ms(id.start());
+    if is_kept {
+        return closes_at.plus_ms(length_ms.max(ADJUSTMENT_KEPT_MS));
+    }
     if row.late > 0 && !id.window().is_short() {
         return closes_at.plus_ms(ADJUSTMENT_KEPT_MS);
     }
-    closes_at.plus_ms(row.ends_at.since_ms(id.start()))
+    closes_at.plus_ms(length_ms)
+}
+
+/// True for windows of a day or more.
+fn is_long(window: Window) -> bool {
+    match window {
+        Window::Minute | Window::Hour => false,
+        Window::Fixed(length) => length.as_ms() >= 24 * HOUR_MS,
+        _ => true,
+    }
 }
 
 impl AccountLayer {
@@ -164,13 +188,45 @@ impl AccountLayer {
     }
 
     pub(in crate::ledger) fn put_row(&mut self, account: &AccountId, row: Row) {
-        self.due.add(account, &row);
+        let is_kept = row.closed && self.tally(account).is_some_and(|it| it.is_kept);
+        self.due.add(account, &row, is_kept);
         if !self.accounts.contains(account) {
             self.user_accounts.enter(account);
         }
         let lost = self.lost(account);
         self.accounts.put(account.clone(), row);
         self.recount_lost(account, lost);
+    }
+
+    /// Stores a tally that may change how long its row is kept.
+    pub(in crate::ledger) fn put_tally(&mut self, account: &AccountId, tally: Tally) {
+        if let Some(row) = self.accounts.get(account).filter(|_| tally.is_kept) {
+            self.due.remove(account, row);
+            self.due.add(account, row, true);
+        }
+        self.tallies.put(account.clone(), Tagged(tally));
+    }
+
+    /// Keeps a row whose count has just become final, if a late report to it could be billed.
+    fn keep_if_billed(&mut self, account: &AccountId, row: &Row) {
+        let bills = |it: &&Tally| {
+            it.terms.is_some_and(|terms| terms.overage == Overage::Bill)
+                || it.overage.contains_key(&Overage::Bill)
+        };
+        if let Some(tally) = self.tally(account).filter(bills)
+            && self.follows(Rule::KeptCounts)
+            && row.settled > 0
+            && is_long(account.parts().window.window())
+        {
+            let is_kept = true;
+            self.put_tally(
+                account,
+                Tally {
+                    is_kept,
+                    ..tally.clone()
+                },
+            );
+        }
     }
 
     /// The accounts with a row whose ids begin with `owner`.
@@ -185,7 +241,8 @@ impl AccountLayer {
     /// Gives windows of a customer that have not begun the end that they have in the calendar as it
     /// is now. Units of them may be out, and a calendar that changes in the last minute before may
     /// have one of the same first moment and another end. From cluster version 4 on, a running
-    /// `billing_period` window gets its end too, because its customer can follow another license.
+    /// `billing_period` window gets its end too, because its customer can follow another license. So does
+    /// a running year, which a billing anchor can end.
     ///
     /// O(rows of the customer), once for each file that changes its calendar or that of a license.
     pub(crate) fn end_windows_ahead(&mut self, customer: &Name) {
@@ -193,9 +250,12 @@ impl AccountLayer {
             let owner = format!("{environment}/{customer}/");
             let ahead = self.accounts_of(&owner).filter(|(account, row)| {
                 let (id, now) = (account.parts().window, self.meta.time);
-                let may_be_cut = self.follows(Rule::CalendarChanges)
-                    && id.window() == Window::BillingPeriod
-                    && now < row.ends_at;
+                let may_be_cut = now < row.ends_at
+                    && match id.window() {
+                        Window::BillingPeriod => self.follows(Rule::CalendarChanges),
+                        Window::Year => self.follows(Rule::Anchors),
+                        _ => false,
+                    };
                 may_be_cut || (!account.is_endless() && now <= id.start())
             });
             let ahead: Vec<_> = ahead.map(|(id, row)| (id.clone(), *row)).collect();
@@ -257,6 +317,7 @@ impl AccountLayer {
                 self.put_row(&account, closed);
                 self.set_lost(&account, 0);
                 self.update_tally(&account);
+                self.keep_if_billed(&account, &closed);
             }
         }
     }

@@ -7,9 +7,11 @@
 
 use super::AdminLayer;
 use crate::base::tagged::is_default;
+use crate::base::time::LedgerTime;
 use crate::catalog::calendars::{CalendarKey, CalendarOwner as Owner, CalendarRecord};
 use crate::model::account::{Environment, Name};
 use crate::model::catalog::{Customer, License};
+use crate::planted::planted;
 use crate::protocol::admin::Item;
 use crate::protocol::item::ItemView;
 use crate::protocol::rules::Rule;
@@ -18,14 +20,27 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The most customers whose calendars one `Tick` updates.
 const CUSTOMERS_PER_TICK_MAX: usize = 256;
 
-/// The customers whose records a change can affect, each with the licenses that it creates.
-pub(super) type Concerned = BTreeMap<Name, BTreeSet<Name>>;
+/// The customers whose records a change can affect.
+pub(super) type Concerned = BTreeMap<Name, ChangedLicenses>;
+
+/// What a change does to the licenses of one customer.
+#[derive(Default)]
+pub(super) struct ChangedLicenses {
+    created: BTreeSet<Name>,
+    /// Those that begin a new period at once.
+    restarted: BTreeSet<Name>,
+}
 
 type Records = BTreeMap<CalendarKey, CalendarRecord>;
 
 impl AdminLayer {
-    /// Records the calendars that these items are about to replace.
-    pub(super) fn keep_calendars(&mut self, items: &[Item]) -> Concerned {
+    /// Records the calendars that these items are about to replace. The licenses in `restarted` begin a
+    /// new period.
+    pub(super) fn keep_calendars(
+        &mut self,
+        items: &[Item],
+        restarted: &BTreeSet<&Name>,
+    ) -> Concerned {
         let mut concerned = Concerned::new();
         if !self.follows(Rule::CalendarChanges) {
             return concerned;
@@ -44,10 +59,18 @@ impl AdminLayer {
                     moved.insert(id);
                 }
                 ItemView::License(new) => {
-                    let created = concerned.entry(new.customer.clone()).or_default();
+                    let licenses = concerned.entry(new.customer.clone()).or_default();
                     let old = catalog.license(new.id.as_str());
-                    created.extend(old.is_none().then(|| new.id.clone()));
-                    if old.map_or(!is_default(new.calendar), |it| it.calendar != *new.calendar) {
+                    let restarts = restarted.contains(new.id);
+                    licenses
+                        .created
+                        .extend(old.is_none().then(|| new.id.clone()));
+                    licenses.restarted.extend(restarts.then(|| new.id.clone()));
+                    let anchor = old.and_then(|it| catalog.anchor_of(Owner::License(it)));
+                    if old.map_or(!is_default(new.calendar), |it| it.calendar != *new.calendar)
+                        || anchor != new.terms.billing_anchor
+                        || restarts
+                    {
                         owners.extend(old.map(Owner::License));
                         moved.insert(new.customer);
                     }
@@ -71,6 +94,13 @@ impl AdminLayer {
         self.make_due(&customers);
     }
 
+    /// Lets a customer's records take note of a license's new expiry.
+    pub(super) fn review_calendars(&mut self, customer: &Name) {
+        if self.catalog.has_calendar_records(customer) {
+            self.update_calendars(customer, &ChangedLicenses::default());
+        }
+    }
+
     /// Leaves the update of these customers to the next ticks, because they can be many.
     fn make_due(&mut self, customers: &[Name]) {
         for id in customers {
@@ -88,7 +118,7 @@ impl AdminLayer {
         let due = due.take_while(|(at, _)| *at <= self.time());
         let customers: BTreeSet<Name> = due.map(|(_, id)| id.clone()).collect();
         for customer in &customers {
-            self.update_calendars(customer, &BTreeSet::new());
+            self.update_calendars(customer, &ChangedLicenses::default());
             self.end_windows_ahead(customer);
         }
         if !customers.is_empty() {
@@ -99,13 +129,15 @@ impl AdminLayer {
 
     /// Makes the records of a customer and its licenses lead to their stated calendars. Returns true if
     /// any has changed. Edges must then fetch the customer's callers again.
-    pub(super) fn update_calendars(&mut self, id: &Name, created: &BTreeSet<Name>) -> bool {
+    pub(super) fn update_calendars(&mut self, id: &Name, changed: &ChangedLicenses) -> bool {
         let (catalog, now) = (&self.catalog, self.time());
         let Some(customer) = catalog.customer(id.as_str()) else {
             return false;
         };
-        let (owner, is_new) = (Owner::Customer(customer), self.has_just_signed_up(customer));
-        let mut records = self.records_of_licenses(id, created, is_new);
+        let ChangedLicenses { created, restarted } = changed;
+        let is_new = restarted.is_empty() && self.has_just_signed_up(customer);
+        let owner = Owner::Customer(customer);
+        let mut records = self.records_of_licenses(id, changed, is_new);
         let mut record = self.updated(owner, is_new);
         let mut expires = None;
         if let Some(license) = self.license_to_follow(customer) {
@@ -116,12 +148,16 @@ impl AdminLayer {
                 .licenses_of(id)
                 .filter(|it| !created.contains(&it.id));
             let end = periods.end_of_period(now);
+            let mut begins_now = restarted.contains(&license.id)
+                || (created.contains(&license.id)
+                    && !older.any(|it| catalog.shares_periods(it, now))
+                    && record.periods.end_of_period(now) != end);
+            planted!(new_period_keeps_the_count, {
+                begins_now &= restarted.is_empty();
+            });
             if is_new {
                 record.periods = periods.clone();
-            } else if created.contains(&license.id)
-                && !older.any(|it| catalog.shares_periods(it, now))
-                && record.periods.end_of_period(now) != end
-            {
+            } else if begins_now {
                 record.periods.join(periods, now, now);
             } else {
                 record.periods.join(periods, now, end);
@@ -133,33 +169,47 @@ impl AdminLayer {
         let fetches = all.filter_map(|it| it.periods.next_fetch(now));
         record.due = fetches.chain(expires.filter(|at| now < *at)).min();
         records.insert(owner.key(), record);
+        for license in restarted {
+            self.end_open_period(license);
+        }
         self.put_calendars(records)
     }
 
     /// The updated records of a customer's licenses. A created license gets one if it takes over the
     /// periods of an older license.
-    fn records_of_licenses(&self, id: &Name, created: &BTreeSet<Name>, is_new: bool) -> Records {
+    fn records_of_licenses(&self, id: &Name, changed: &ChangedLicenses, is_new: bool) -> Records {
         let (mut records, mut in_use) = (Records::new(), Vec::new());
         for license in self.catalog.licenses_of(id) {
             let owner = Owner::License(license);
             if self.catalog.calendar_record(&owner.key()).is_some() {
-                records.insert(owner.key(), self.updated(owner, is_new));
+                let mut record = self.updated(owner, is_new);
+                if changed.restarted.contains(&license.id) {
+                    let (new, taken) = (
+                        self.catalog.stated_periods(owner),
+                        self.last_name(&license.id),
+                    );
+                    record.periods.cut(new, self.time(), taken);
+                }
+                records.insert(owner.key(), record);
                 in_use.extend((!self.catalog.is_over(license, self.time())).then(|| owner.key()));
             }
         }
-        for license in created
+        for license in (changed.created)
             .iter()
             .filter_map(|id| self.catalog.license(id.as_str()))
         {
             let owner = Owner::License(license);
             let mut record = self.record_of(owner);
             let mut older = in_use.iter().filter_map(|key| records.get(key));
-            if let Some(older) = older.find(|it| it.stated.agrees_with(&record.stated)) {
+            let agrees = |it: &&CalendarRecord| {
+                it.anchor == record.anchor && it.stated.agrees_with(&record.stated)
+            };
+            if let Some(older) = older.find(agrees) {
                 record.periods = older.periods.clone();
                 // The two licenses may have different names for their time zone.
                 let periods = &mut record.periods;
                 let last = periods.later.last_mut().unwrap_or(&mut periods.first);
-                last.time_zone = record.stated.time_zone.clone();
+                last.time_zone = self.catalog.stated_periods(owner).time_zone;
                 records.insert(owner.key(), record);
             }
         }
@@ -170,18 +220,35 @@ impl AdminLayer {
     fn updated(&self, owner: Owner<'_>, is_new: bool) -> CalendarRecord {
         let (stated, now) = (self.catalog.stated_calendar(owner), self.time());
         if is_new {
-            return stated.into();
+            return self.catalog.unchanged_calendar(owner);
         }
-        let mut record = self.record_of(owner);
-        if record.stated.has_settings_of(&stated) {
+        let (mut record, anchor) = (self.record_of(owner), self.catalog.anchor_of(owner));
+        let has_settings = record.stated.has_settings_of(&stated);
+        if has_settings && record.anchor == anchor {
             return record;
         }
-        record.zone = stated.calendar.zone_after(&record.zone, now);
-        if let Owner::License(license) = owner {
-            let from = self.periods_fixed_until(&license.id);
-            record.periods.change(stated.clone(), from);
+        if !has_settings {
+            record.zone = stated.calendar.zone_after(&record.zone, now);
         }
-        CalendarRecord { stated, ..record }
+        // The time zone and the billing day mean nothing for periods that follow an anchor.
+        if let Owner::License(license) = owner
+            && (anchor.is_none() || record.anchor != anchor)
+        {
+            let from = self.periods_fixed_until(&license.id);
+            record.periods.change(stated.clone().anchored(anchor), from);
+        }
+        CalendarRecord {
+            stated,
+            anchor,
+            ..record
+        }
+    }
+
+    /// The greater of the names of a license's running period and the one before it.
+    fn last_name(&self, license: &Name) -> Option<Name> {
+        let running = self.period_at(license, self.time())?;
+        let before = self.period_at(license, LedgerTime(running.start.0.saturating_sub(1)));
+        before.map(|it| it.name).max(Some(running.name))
     }
 
     /// The license whose periods the `billing_period` quotas of a customer follow.
@@ -192,9 +259,7 @@ impl AdminLayer {
         let followed = record.and_then(|it| it.follows.as_ref());
         catalog.licenses_of(&customer.id).min_by_key(|it| {
             let is_over = catalog.is_over(it, now);
-            let differs = !catalog
-                .stated_calendar(Owner::License(it))
-                .agrees_with(&own);
+            let differs = !catalog.stated_periods(Owner::License(it)).agrees_with(&own);
             let (shares, is_followed) = (catalog.shares_periods(it, now), followed == Some(&it.id));
             (is_over, !shares, is_over || differs, !is_followed)
         })
@@ -221,7 +286,7 @@ impl AdminLayer {
 
     fn record_of(&self, owner: Owner<'_>) -> CalendarRecord {
         let stored = self.catalog.calendar_record(&owner.key()).cloned();
-        stored.unwrap_or_else(|| self.catalog.stated_calendar(owner).into())
+        stored.unwrap_or_else(|| self.catalog.unchanged_calendar(owner))
     }
 
     /// Stores records, and returns true if that changed any.

@@ -1,7 +1,7 @@
 //! The billing periods of each license, and the choice of the period that bills some usage.
 //!
 //! The bounds of periods come from the license's [timeline](crate::model::timeline). A period is opened
-//! by its first usage or correction, and keeps its bounds from then on. That matters below cluster
+//! by its first usage or correction, and keeps its bounds unless a new period is begun at once. That matters below cluster
 //! version 4, where a new calendar replaces the whole timeline.
 //!
 //! Periods close in order, and usage from before the last closed end is billed with the next
@@ -32,7 +32,7 @@ pub type PeriodKey = (Name, LedgerTime);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BillingPeriod {
     /// The local month in which it begins, such as `2027-01`. If it begins on no billing day of its
-    /// calendar, this is its first day, such as `2027-02-01`.
+    /// calendar, or is not the first period of its month, this is its first day, such as `2027-02-01`.
     pub name: Name,
     /// Its first moment.
     pub start: LedgerTime,
@@ -151,7 +151,7 @@ impl BillingLayer {
     }
 
     /// The end of a license's last closed period. Usage from before it is late.
-    pub(super) fn closed_through(&self, license: &Name) -> LedgerTime {
+    pub(in crate::ledger) fn closed_through(&self, license: &Name) -> LedgerTime {
         let last = self.recently_closed(license).last();
         last.map_or(LedgerTime(0), |period| period.end)
     }
@@ -169,22 +169,13 @@ impl BillingLayer {
         let record = self.catalog.license(license.as_str())?;
         let timeline = self.catalog.timeline(CalendarOwner::License(record));
         let phase = timeline.at(time);
-        let calendar = &phase.calendar;
-        let whole = calendar.whole_span(Window::BillingPeriod, time)?;
+        let whole = phase.calendar.whole_span(Window::BillingPeriod, time)?;
         let earlier_ends = known().map(|it| it.end).filter(|end| *end <= time);
         let later_starts = known().map(|it| it.start).filter(|start| time < *start);
         let start = earlier_ends.fold(whole.start.max(phase.from), LedgerTime::max);
         let end = whole.end.min(timeline.end_of_phase(time));
-        let name = if let Some(name) = phase.first_period.as_ref().filter(|_| start == phase.from) {
-            name.to_string()
-        } else if start == whole.start {
-            let day = calendar.date_of_boundary(start)?;
-            format!("{:04}-{:02}", day.year(), day.month())
-        } else {
-            calendar.date(start)?.to_string()
-        };
         Some(BillingPeriod {
-            name: Name::new(&name).ok()?,
+            name: phase.name_of(start)?,
             start,
             end: later_starts.fold(end, LedgerTime::min),
             time_zone: phase.time_zone.clone(),
@@ -264,6 +255,18 @@ impl BillingLayer {
             }
         }
         key
+    }
+
+    /// Lets a license's running period end now, if it is open.
+    pub(in crate::ledger) fn end_open_period(&mut self, license: &Name) {
+        let now = self.meta.time;
+        let running = self.open_periods(license).find(|it| it.contains(now));
+        if let Some(period) = running.filter(|it| it.start < now).cloned() {
+            let key = (license.clone(), period.start);
+            self.billing.by_end.remove(&(period.end, key.clone()));
+            self.billing
+                .put_open(key, BillingPeriod { end: now, ..period });
+        }
     }
 
     /// Finds the period that bills usage of some moment, and opens it if necessary. Returns `None`

@@ -4,19 +4,25 @@
 //! returns what billing needs to know about it.
 
 use super::parts::Parts;
+use super::periods::BillingPeriod;
 use super::{BillingLayer, upsert};
 use crate::base::ids::{Revision, SessionId};
 use crate::base::time::LedgerTime;
+use crate::catalog::calendars::CalendarOwner;
 use crate::catalog::history::{AsOf, Subscription};
 use crate::ledger::accounts::division::{Admitted, Beyond, Counted};
-use crate::model::account::Environment;
+use crate::model::account::{AccountId, Environment, Name};
 use crate::model::catalog::LicenseStatus;
 use crate::model::limiter::LIMITER;
+use crate::model::window::Window;
 use crate::planted::planted;
 use crate::protocol::command::{Report, ReportReply, SpentLine, UsageLine};
 use crate::protocol::report_date::{ReportDate, UsageItem};
 use crate::protocol::rules::Rule;
 use std::borrow::Cow;
+
+/// Within this time, a connected edge has heard of a new period and has collected its earlier usage.
+const CUT_HEARD_MS: u64 = 5000;
 
 impl BillingLayer {
     /// Applies a report. `date` is when its usage happened, if the edge said so.
@@ -35,14 +41,7 @@ impl BillingLayer {
                     self.post_item(report.session, item, LedgerTime(0));
                     continue;
                 });
-                // An edge may have missed a change. Its terms still end with their billing period.
-                let period =
-                    self.period_at(&item.usage.license, self.booking_time(Some(item.admitted)));
-                self.post_item(
-                    report.session,
-                    item,
-                    period.map_or(LedgerTime(0), |it| it.start),
-                );
+                self.post_reported(report.session, item);
             }
         } else {
             let happened = self.booking_time(date.map(|date| date.happened));
@@ -51,6 +50,55 @@ impl BillingLayer {
         ReportReply::Settled {
             last_seq: report.seq,
         }
+    }
+
+    /// Posts an item of an edge, which may have missed a change. Its terms still end with their period.
+    fn post_reported(&mut self, session: SessionId, item: &UsageItem) {
+        let (license, mut item) = (&item.usage.license, Cow::Borrowed(item));
+        let admitted = self.booking_time(Some(item.admitted));
+        let mut period = self.period_at(license, admitted);
+        let start = period.as_ref().map_or(LedgerTime(0), |it| it.start);
+        let last = self.end_before(license, admitted, period.as_ref());
+        if let Some(last) = last.or_else(|| self.before_cut(&item, admitted, start)) {
+            item.to_mut().admitted = last;
+            period = self.period_at(license, last);
+        }
+        self.post_item(session, &item, period.map_or(LedgerTime(0), |it| it.start));
+    }
+
+    /// The last moment up to `time` at which a license could be used, if that was before this period. An
+    /// edge that missed the license's end has admitted the usage, and the period gets no statement for it.
+    fn end_before(
+        &self,
+        license: &Name,
+        time: LedgerTime,
+        period: Option<&BillingPeriod>,
+    ) -> Option<LedgerTime> {
+        let start = period.filter(|_| self.follows(Rule::LicenseEnds))?.start;
+        Some(self.catalog.last_in_use(license, time)).filter(|last| *last < start)
+    }
+
+    /// The last moment before `start`, if a period was begun at once then and an item belongs to the one
+    /// before it. Edges date usage when they collect it, which can be after the change.
+    fn before_cut(
+        &self,
+        item: &UsageItem,
+        admitted: LedgerTime,
+        start: LedgerTime,
+    ) -> Option<LedgerTime> {
+        if admitted.since_ms(start) >= CUT_HEARD_MS {
+            return None;
+        }
+        let license = self.catalog.license(item.usage.license.as_str())?;
+        let (revision, time) = (item.revision, LedgerTime(0));
+        let known = self
+            .catalog
+            .subscription(&license.id, AsOf { revision, time })?;
+        let is_cut = self
+            .catalog
+            .timeline(CalendarOwner::License(license))
+            .was_cut_at(start);
+        (is_cut && known.since < start).then(|| LedgerTime(start.0.saturating_sub(1)))
     }
 
     /// Posts lines of which it is not known which belong together.
@@ -68,6 +116,9 @@ impl BillingLayer {
         }
         for line in usage {
             let happened = happened.max(self.catalog.created_at(&line.license));
+            let period = self.period_at(&line.license, happened);
+            let last = self.end_before(&line.license, happened, period.as_ref());
+            let happened = last.unwrap_or(happened);
             let state = self.follows(Rule::CatalogHistory).then(|| {
                 self.catalog
                     .subscription(&line.license, AsOf::time(happened))
@@ -110,7 +161,8 @@ impl BillingLayer {
                 .is_none()
                 .then(|| view(at_edge?).quota_terms(&line.account))
                 .flatten();
-            let (terms, has_ended) = (terms.or(ended), ended.is_some());
+            let has_ended = ended.is_some() || self.was_cut_short(&line.account, state.since);
+            let terms = terms.or(ended);
             Counted {
                 line,
                 terms,
@@ -132,6 +184,18 @@ impl BillingLayer {
         };
         let beyond = self.divide(session, &admitted);
         self.post_usage(session, line, happened, (Some(state), Some(beyond)));
+    }
+
+    /// True if an account's period or year was ended by a change of its license at `changed`.
+    fn was_cut_short(&self, account: &AccountId, changed: LedgerTime) -> bool {
+        self.follows(Rule::Anchors)
+            && self
+                .account(account)
+                .is_some_and(|row| row.ends_at == changed)
+            && matches!(
+                account.parts().window.window(),
+                Window::BillingPeriod | Window::Year
+            )
     }
 
     /// True for the usage of the plain rate limiter, which counts in its quota and nowhere else.

@@ -10,7 +10,8 @@ use crate::planted::planted;
 use crate::protocol::rules::Rule;
 use serde::{Deserialize, Serialize};
 
-/// A span of a period in which the license had one version of a plan and one status.
+/// A span of a period in which the license had one version of a plan and one status. From cluster
+/// version 5 on, no segment covers a time at which the license had ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Segment {
     /// Its first moment.
@@ -96,9 +97,18 @@ impl BillingLayer {
         if !self.follows(Rule::CatalogHistory) {
             return segments;
         }
+        let mut changed_at = period.end;
         for state in self.subscriptions(&license.id, period) {
             let from = state.since.max(period.start);
-            let to = segments.last().map_or(period.end, |later| later.from);
+            let mut ends = state.ends.filter(|_| self.follows(Rule::LicenseEnds));
+            planted!(segment_outlasts_its_license, {
+                ends = None;
+            });
+            let to =
+                std::mem::replace(&mut changed_at, from).min(ends.unwrap_or(LedgerTime::NEVER));
+            if to <= from {
+                continue;
+            }
             // The seats that a smaller plan has removed were never taken under it.
             let seats = self.most_seats(&license.id, from, to).min(state.seats);
             let former = state
@@ -113,7 +123,9 @@ impl BillingLayer {
             });
             match segments.last_mut() {
                 Some(it)
-                    if (&it.plan, it.plan_version, it.status) == (&plan, plan_version, status) =>
+                    if it.from == to
+                        && (&it.plan, it.plan_version, it.status)
+                            == (&plan, plan_version, status) =>
                 {
                     (it.from, it.seats) = (from, it.seats.max(seats));
                 }
@@ -129,6 +141,13 @@ impl BillingLayer {
         }
         segments.reverse();
         segments
+    }
+
+    /// The plan that the statement of a period names if it has no segments.
+    pub(super) fn plan_without_segments(&self, license: &License, period: &BillingPeriod) -> Name {
+        let last = self.subscriptions(&license.id, period).next();
+        let last = last.filter(|_| self.follows(Rule::LicenseEnds));
+        last.map_or_else(|| license.plan.clone(), |it| it.plan)
     }
 
     /// The most seats that were taken in a span without a change of the license.

@@ -159,10 +159,10 @@ impl BillingLayer {
         let record = self.catalog.license(license.as_str())?;
         let mut lines = Vec::new();
         let segments = self.segments(record, period);
-        let mut plan = segments
-            .last()
-            .map_or(&record.plan, |last| &last.plan)
-            .clone();
+        let mut plan = segments.last().map_or_else(
+            || self.plan_without_segments(record, period),
+            |last| last.plan.clone(),
+        );
         planted!(statement_names_the_plan_at_its_close, {
             plan = record.plan.clone();
         });

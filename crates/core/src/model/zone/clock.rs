@@ -16,6 +16,7 @@ const EXCEPTION_YEARS: i16 = 12;
 const QUARTER_HOUR_MS: u64 = HOUR_MS / 4;
 
 const LOCAL_HOURS: &str = "local-hours";
+pub(super) const FIRST_MONTH: &str = "first-month=";
 
 /// A POSIX rule and the exceptions from it.
 #[derive(Clone, Debug)]
@@ -25,6 +26,8 @@ pub(in crate::model) struct ZoneClock {
     zone: TimeZone,
     /// Whether hours follow this clock. Otherwise they follow UTC.
     local_hours: bool,
+    /// If this is set, years begin on the billing day of this month.
+    pub(in crate::model) first_month: Option<i8>,
     exceptions: Vec<Exception>,
 }
 
@@ -41,6 +44,13 @@ impl ZoneClock {
         let mut words = text.split(' ').peekable();
         let posix = words.next().filter(|rule| rule.len() <= RULE_BYTES_MAX)?;
         let local_hours = words.next_if_eq(&LOCAL_HOURS).is_some();
+        let first_month = match words.next_if(|word| word.starts_with(FIRST_MONTH)) {
+            Some(word) => {
+                let month = word.strip_prefix(FIRST_MONTH)?.parse().ok();
+                Some(month.filter(|month| (1..=12).contains(month))?)
+            }
+            None => None,
+        };
         let exception = |word: &str| {
             let (period, seconds) = word.split_once('=')?;
             let (start, end) = period.split_once("..")?;
@@ -54,6 +64,7 @@ impl ZoneClock {
             posix: posix.into(),
             zone: TimeZone::posix(posix).ok()?,
             local_hours,
+            first_month,
             exceptions: words.map(exception).collect::<Option<_>>()?,
         })
     }
@@ -161,6 +172,7 @@ impl PartialEq for ZoneClock {
     fn eq(&self, other: &Self) -> bool {
         self.posix == other.posix
             && self.local_hours == other.local_hours
+            && self.first_month == other.first_month
             && self.exceptions == other.exceptions
     }
 }
@@ -170,6 +182,9 @@ impl fmt::Display for ZoneClock {
         f.write_str(&self.posix)?;
         if self.local_hours {
             write!(f, " {LOCAL_HOURS}")?;
+        }
+        if let Some(month) = self.first_month {
+            write!(f, " {FIRST_MONTH}{month}")?;
         }
         for Exception { start, end, offset } in &self.exceptions {
             write!(f, " {start}..{end}={}", offset.seconds())?;

@@ -2,11 +2,12 @@
 //! whatever time zone database its build has.
 //!
 //! A [`ZoneRule`] is a string. For most zones it is a *plain* POSIX rule, which is all that cluster
-//! version 1 and edge protocol 1 understand. An *extended* rule can say three more things:
+//! version 1 and edge protocol 1 understand. An *extended* rule can say four more things:
 //!
 //! | text | meaning |
 //! |---|---|
 //! | `IST-5:30 local-hours` | Hours begin on the local clock's full hour, and not on that of UTC. |
+//! | `UTC0 first-month=12` | Years begin on the billing day in December. This needs edge protocol 5. |
 //! | `RULE START..END=SECONDS` | In this period the offset from UTC is not what the POSIX rule says. |
 //! | `RULE;TIME RULE` | The second rule applies to the windows after those that are open at `TIME`. |
 //!
@@ -68,6 +69,24 @@ impl ZoneRule {
     /// A rule whose days begin later than in any zone.
     pub(super) fn a_day_behind() -> Self {
         Self("<-24>24".into())
+    }
+
+    /// A rule whose days have the dates of UTC, but begin at this time of day. Fractions of a second
+    /// are dropped.
+    pub(super) fn days_from(time: LedgerTime) -> Self {
+        let seconds = time.0 % DAY_MS / 1000;
+        let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+        Self(format!("UTC{hours}:{minutes:02}:{seconds:02}").into())
+    }
+
+    /// The same plain rule, with years that begin in this month.
+    pub(super) fn with_first_month(&self, month: i8) -> Self {
+        Self(format!("{} {}{month}", self.0, clock::FIRST_MONTH).into())
+    }
+
+    /// True if this rule needs edge protocol 5.
+    pub(crate) fn has_first_month(&self) -> bool {
+        self.0.contains(clock::FIRST_MONTH)
     }
 
     /// Looks up the plain rule of a zone by its IANA name, such as `Europe/Berlin`. Also returns

@@ -7,7 +7,7 @@ use super::access::AccessChange;
 use super::admin::{Change, Item};
 use super::version::{
     CLUSTER_VERSION_2, CLUSTER_VERSION_3, CLUSTER_VERSION_4, CLUSTER_VERSION_5,
-    CLUSTER_VERSION_FIRST, EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_FIRST,
+    CLUSTER_VERSION_FIRST, EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_5, EDGE_PROTOCOL_FIRST,
 };
 use crate::model::account::Per;
 use crate::model::catalog::{LIMITS_PER_PLAN_MAX, Limit};
@@ -28,6 +28,7 @@ struct Needs {
 const V1: Needs = Needs::new(CLUSTER_VERSION_FIRST, EDGE_PROTOCOL_FIRST);
 const V2: Needs = Needs::new(CLUSTER_VERSION_2, EDGE_PROTOCOL_2);
 const V4: Needs = Needs::new(CLUSTER_VERSION_4, EDGE_PROTOCOL_4);
+const V5: Needs = Needs::new(CLUSTER_VERSION_5, EDGE_PROTOCOL_5);
 const EDGE_2: Needs = Needs::new(CLUSTER_VERSION_FIRST, EDGE_PROTOCOL_2);
 // These are for additions that are not sent to edges.
 const CLUSTER_3: Needs = Needs::new(CLUSTER_VERSION_3, EDGE_PROTOCOL_FIRST);

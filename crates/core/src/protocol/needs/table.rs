@@ -4,7 +4,7 @@
 //! Give it the version that is not released yet, and never change the line of a released one. The
 //! compiler reports a missing field of a struct here as "inaccessible", because of the macro.
 
-use super::{CLUSTER_3, CLUSTER_4, CLUSTER_5, EDGE_2, Needs, V1, V2, V4, Versioned};
+use super::{CLUSTER_3, CLUSTER_4, CLUSTER_5, EDGE_2, Needs, V1, V2, V4, V5, Versioned};
 use crate::base::tagged::{Tagged, is_default};
 use crate::model::account::{Environment, Per};
 use crate::model::calendar::{Calendar, StatedCalendar, Zone};
@@ -107,7 +107,10 @@ fields! {
     }
     PlanTerms { scopes: v2, features: v2_inner, seats: v2_inner, limits: v2_inner }
     Seats { count: any, idle_ms: any }
-    LicenseTerms { expires: v2, past_due_grace_ms: v2, overrides: v2_inner, seats: cluster_4 }
+    LicenseTerms {
+        expires: v2, past_due_grace_ms: v2, overrides: v2_inner, seats: cluster_4,
+        billing_anchor: cluster_5,
+    }
     ScheduledChange {
         at: any, plan: any, version: any, on_switch: inner, seats: any, unset_seats: any,
     }
@@ -254,6 +257,7 @@ variants! {
         Self::Labels(change) => change.needs(),
         Self::Guard(guard) => guard.needs(),
         Self::Schedule { license: _, change } => CLUSTER_4.and(change.needs()),
+        Self::NewPeriod(_) | Self::ExpireAtPeriodEnd(_) => CLUSTER_5,
     }
 
     Change {
@@ -350,6 +354,7 @@ impl Versioned for Pace {
 impl Versioned for ZoneRule {
     fn needs(&self) -> Needs {
         V2.when(self.is_extended())
+            .and(V5.when(self.has_first_month()))
     }
 }
 

@@ -132,6 +132,7 @@ pub(in crate::admin) fn license(catalog: &Catalog, license: &License) -> api::Li
         past_due_since,
         ended_through: _,
         stopped_at: _,
+        outgrown: _,
         scheduled,
     } = catalog.license_record(license.id.as_str());
     api::License {

@@ -81,8 +81,9 @@ impl Writer {
         let (about, entry) = self.split(request)?;
         let hash = request_hash("create", &resource, &entry);
         let file = |catalog: &Catalog| new_entries(catalog, &[(&resource, &entry)]);
-        let (revision, _) = apply(&self.state, &about, hash, None, &file).await?;
-        let row = rows::read(&self.state, &resource).await?;
+        let (revision, warnings) = apply(&self.state, &about, hash, None, &file).await?;
+        let mut row: T = rows::read(&self.state, &resource).await?;
+        row.set_warnings(warnings);
         Ok((StatusCode::CREATED, (Extension(revision), Json(row))))
     }
 
@@ -136,6 +137,10 @@ fn patched(resource: &Resource, mut entry: Value, patch: &Value) -> Value {
     // A version of the former plan says nothing about the new one.
     if patch.get("plan").is_some_and(|plan| *plan != entry["plan"]) {
         entry["plan_version"] = Value::Null;
+    }
+    // A new period has a new anchor, and an anchor would leave a new billing day without effect.
+    if patch["new_period"] == true || !patch["billing_day"].is_null() {
+        entry["billing_anchor"] = Value::Null;
     }
     for (field, value) in patch.as_object().into_iter().flatten() {
         // In a file, these fields stay as they are if they are left out, so their defaults are stated.

@@ -125,10 +125,15 @@ pub enum LicenseCommand {
         /// What the switch does to open windows: keep (the default), prorate or reset.
         #[arg(long)]
         on_switch: Option<String>,
+        /// End the running billing period now, and begin the next with whole quotas. This sets the
+        /// billing anchor to now, unless --billing-anchor is given.
+        #[arg(long)]
+        new_period: bool,
         /// Change the plan or the seats later: at period-end, on a date, or at a time such as
         /// 2027-12-31T18:00:00Z. This replaces a change that is already scheduled.
         #[arg(long, value_name = "WHEN", conflicts_with_all = [
             "status", "time_zone", "billing_day", "expires", "past_due_grace", "overrides",
+            "billing_anchor", "new_period",
         ])]
         at: Option<String>,
         /// Cancel the change that was scheduled with --at.
@@ -140,6 +145,7 @@ pub enum LicenseCommand {
         /// Restore the default of a field.
         #[arg(long, value_name = "FIELD", value_parser = [
             "plan-version", "time-zone", "billing-day", "expires", "past-due-grace", "override", "seats",
+            "billing-anchor",
         ])]
         unset: Vec<String>,
         /// The license.
@@ -163,7 +169,11 @@ pub struct LicenseFields {
     /// A billing day that differs from the customer's.
     #[arg(long)]
     pub billing_day: Option<u8>,
-    /// When the license stops working: a date, or a time such as 2027-12-31T18:00:00Z.
+    /// Begin billing periods each month on the day and at the time of this moment in UTC, such as
+    /// 2027-01-20T14:37:00Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "billing_day")]
+    pub billing_anchor: Option<String>,
+    /// When the license stops working: period-end, a date, or a time such as 2027-12-31T18:00:00Z.
     #[arg(long)]
     pub expires: Option<String>,
     /// How long the license keeps working after it becomes past_due, such as 7d.

@@ -30,6 +30,8 @@ pub async fn run(format: OutputFormat, command: &args::LicenseCommand) -> Result
                 status: fields.status,
                 time_zone: fields.time_zone,
                 billing_day: fields.billing_day,
+                billing_anchor: fields.billing_anchor,
+                new_period: None,
                 on_switch: None,
                 expires: fields.expires,
                 past_due_grace: fields.past_due_grace,
@@ -52,6 +54,7 @@ pub async fn run(format: OutputFormat, command: &args::LicenseCommand) -> Result
             unset,
             target,
             cancel_scheduled: _,
+            new_period: _,
         } => {
             if let Some(field) = unset.iter().find(|field| *field != "seats") {
                 return Err(Failure::usage(format!(
@@ -76,6 +79,7 @@ pub async fn run(format: OutputFormat, command: &args::LicenseCommand) -> Result
         args::LicenseCommand::Update {
             at: None,
             cancel_scheduled,
+            new_period,
             plan,
             on_switch,
             fields,
@@ -89,6 +93,8 @@ pub async fn run(format: OutputFormat, command: &args::LicenseCommand) -> Result
                 status: fields.status.map(Some),
                 time_zone: fields.time_zone.map(Some),
                 billing_day: fields.billing_day.map(Some),
+                billing_anchor: fields.billing_anchor.map(Some),
+                new_period: new_period.then_some(Some(true)),
                 on_switch: on_switch.clone().map(Some),
                 expires: fields.expires.map(Some),
                 past_due_grace: fields.past_due_grace.map(Some),
@@ -130,6 +136,8 @@ impl ResourceView for License {
                 .billing_day
                 .map(|day| format!("billing day: {day}")),
         );
+        let anchor = self.terms.billing_anchor.map(LedgerTime);
+        lines.extend(anchor.map(|at| format!("billing anchor: {at}")));
         for (limit, stated) in &self.terms.overrides {
             let amount = match &stated.amount {
                 Amount::Quota(units) => format!("quota {}", number(*units)),

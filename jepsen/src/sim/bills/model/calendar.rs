@@ -1,38 +1,78 @@
-//! Windows and billing periods, as "Change the time zone or billing day" in
-//! `docs/guides/changing-plans.md` describes them. Zones have no daylight saving here.
+//! Dates, time zones, and the windows of one calendar, as in `docs/guides/plans-and-limits.md`.
 
 /// Milliseconds since 1970.
 pub(crate) type Time = u64;
+/// A start and an end.
+pub(crate) type Span = (Time, Time);
 
 pub(crate) const MINUTE: u64 = 60_000;
 pub(crate) const HOUR: u64 = 60 * MINUTE;
 pub(crate) const DAY: u64 = 24 * HOUR;
-/// 2027-01-01T00:00:00Z. The model knows the years from then on.
+/// 2027-01-01T00:00:00Z. Histories begin after it.
 pub(crate) const NEW_YEAR: Time = 1_798_761_600_000;
 
-/// The kinds of windows, from the shortest to the longest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Window {
+    Minute,
+    Hour,
     Day,
+    Week,
+    Month,
     Period,
+    Year,
     Open,
+    /// A fixed number of minutes.
+    Fixed(u64),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Calendar {
-    /// The zone's name, and by how many minutes it is ahead of UTC.
-    pub zone: (&'static str, i64),
-    pub billing_day: u64,
+impl Window {
+    /// The usual length.
+    pub(crate) fn length(self) -> u64 {
+        match self {
+            Self::Minute => MINUTE,
+            Self::Hour => HOUR,
+            Self::Day => DAY,
+            Self::Week => 7 * DAY,
+            Self::Month | Self::Period => 31 * DAY,
+            Self::Year => 365 * DAY,
+            Self::Open => Time::MAX,
+            Self::Fixed(minutes) => minutes * MINUTE,
+        }
+    }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Date {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Date {
     year: u64,
     month: u64,
     day: u64,
 }
 
 impl Date {
+    /// The date in UTC.
+    pub(super) fn of(time: Time) -> Self {
+        let (year, month) = (1970 + time / (366 * DAY), 1);
+        let mut date = Self {
+            year,
+            month,
+            day: 1,
+        };
+        while date.next_month().time() <= time {
+            date = date.next_month();
+        }
+        Self {
+            day: 1 + (time - date.time()) / DAY,
+            ..date
+        }
+    }
+
+    /// Its first moment in UTC.
+    fn time(self) -> Time {
+        let leap_days = (self.year - 1969) / 4;
+        let months = (1..self.month).map(|month| Self { month, ..self }.days_of_month());
+        ((self.year - 1970) * 365 + leap_days + months.sum::<u64>() + self.day - 1) * DAY
+    }
+
     fn days_of_month(self) -> u64 {
         match self.month {
             2 => 28 + u64::from(self.year.is_multiple_of(4)),
@@ -40,76 +80,143 @@ impl Date {
             _ => 31,
         }
     }
+
+    fn next_month(self) -> Self {
+        Self {
+            year: self.year + self.month / 12,
+            month: self.month % 12 + 1,
+            day: 1,
+        }
+    }
+
+    /// The number of days since the last Sunday.
+    fn weekday(self) -> u64 {
+        (self.time() / DAY + 4) % 7
+    }
+
+    pub(super) fn month_name(self) -> String {
+        format!("{}-{:02}", self.year, self.month)
+    }
+
+    pub(super) fn name(self) -> String {
+        format!("{}-{:02}", self.month_name(), self.day)
+    }
+}
+
+/// A time as in `2027-01-20T14:37:00.25Z`.
+pub(super) fn time_name(time: Time) -> String {
+    let (hour, minute, second) = (
+        time % DAY / HOUR,
+        time % HOUR / MINUTE,
+        time % MINUTE / 1000,
+    );
+    let fraction = format!(".{:03}", time % 1000);
+    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+    format!(
+        "{}T{hour:02}:{minute:02}:{second:02}{fraction}Z",
+        Date::of(time).name()
+    )
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Zone {
+    pub name: &'static str,
+    /// By how many minutes it is ahead of UTC in winter.
+    pub offset: i64,
+    /// When summer time begins and ends. Each is on the first Sunday from a month and a day on, at an
+    /// hour in UTC.
+    pub summer: Option<[(u64, u64, u64); 2]>,
+}
+
+impl Zone {
+    /// By how many milliseconds the zone is ahead of UTC.
+    fn ahead(self, time: Time) -> i64 {
+        let year = Date::of(time).year;
+        let moment = |(month, day, hour): (u64, u64, u64)| {
+            let date = Date { year, month, day };
+            date.time() + (7 - date.weekday()) % 7 * DAY + hour * HOUR
+        };
+        let is_summer =
+            (self.summer).is_some_and(|[from, to]| (moment(from)..moment(to)).contains(&time));
+        (self.offset + 60 * i64::from(is_summer)) * 60_000
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Calendar {
+    pub zone: Zone,
+    pub billing_day: u64,
+    pub anchor: Option<Time>,
 }
 
 impl Calendar {
-    fn is_billing_day(self, date: Date) -> bool {
-        date.day == self.billing_day.min(date.days_of_month())
+    /// The anchor, if windows of this kind follow it.
+    fn anchor_of(self, window: Window) -> Option<Time> {
+        self.anchor
+            .filter(|_| matches!(window, Window::Period | Window::Year))
     }
 
-    /// The moments at which windows of this kind begin, each with its local date.
-    fn boundaries(self, window: Window) -> impl Iterator<Item = (Time, Date)> {
-        let months = (2027..2030).flat_map(|year| (1..=12).map(move |month| (year, month)));
+    pub(super) fn is_billing_day(self, date: Date) -> bool {
+        self.begins_on(Window::Period, self.anchor.map(Date::of), date)
+    }
+
+    /// True if a window of this kind begins on this date. `anchor` is the date of the anchor.
+    fn begins_on(self, window: Window, anchor: Option<Date>, date: Date) -> bool {
+        let is_billing_day = date.day
+            == anchor
+                .map_or(self.billing_day, |it| it.day)
+                .min(date.days_of_month());
+        match (window, anchor) {
+            (Window::Week, _) => date.weekday() == 1,
+            (Window::Month, _) => date.day == 1,
+            (Window::Period, _) => is_billing_day,
+            (Window::Year, Some(anchor)) => is_billing_day && date.month == anchor.month,
+            (Window::Year, None) => (date.month, date.day) == (1, 1),
+            _ => true,
+        }
+    }
+
+    /// The last start of a window up to `time`, and the next one, each with its date.
+    pub(super) fn boundaries(self, window: Window, time: Time) -> [(Time, Date); 2] {
+        let start = |date: Date| {
+            let winter = date
+                .time()
+                .saturating_add_signed(-self.zone.offset * 60_000);
+            let midnight = date.time().saturating_add_signed(-self.zone.ahead(winter));
+            self.anchor_of(window)
+                .map_or(midnight, |anchor| date.time() + anchor % DAY)
+        };
+        let today = Date::of(time);
+        let month = |number: u64| Date {
+            year: number / 12,
+            month: number % 12 + 1,
+            day: 1,
+        };
+        let reach = window.length() / (31 * DAY) + 2;
+        let this_month = today.year * 12 + today.month - 1;
+        let months = (this_month - reach..=this_month + reach).map(month);
         let dates =
-            months.flat_map(|(year, month)| (1..=31).map(move |day| Date { year, month, day }));
-        let first = NEW_YEAR.saturating_add_signed(-self.zone.1 * 60_000);
-        (0..)
-            .map(move |days| first + days * DAY)
-            .zip(dates.filter(|date| date.day <= date.days_of_month()))
-            .filter(move |(_, date)| window == Window::Day || self.is_billing_day(*date))
-    }
-}
-
-/// All past and future windows of one kind.
-pub(super) struct Windows {
-    window: Window,
-    /// The start of each window, its date, and the calendar that the window ends by.
-    starts: Vec<(Time, Date, Calendar)>,
-}
-
-impl Windows {
-    pub(super) fn new(window: Window, calendar: Calendar) -> Self {
-        let starts = calendar
-            .boundaries(window)
-            .map(|(time, date)| (time, date, calendar));
-        Self {
-            window,
-            starts: starts.collect(),
-        }
+            months.flat_map(|it| (1..=it.days_of_month()).map(move |day| Date { day, ..it }));
+        let anchor = self.anchor_of(window).map(Date::of);
+        let dates: Vec<_> = dates
+            .filter(|it| self.begins_on(window, anchor, *it))
+            .collect();
+        let next = dates.partition_point(|date| start(*date) <= time);
+        [dates[next - 1], dates[next]].map(|date| (start(date), date))
     }
 
-    fn next_after(&self, time: Time) -> usize {
-        self.starts.partition_point(|start| start.0 <= time)
-    }
-
-    /// The start and the end of the window at a time.
-    pub(super) fn at(&self, time: Time) -> (Time, Time) {
-        let next = self.next_after(time);
-        (self.starts[next - 1].0, self.starts[next].0)
-    }
-
-    /// A period is named by its month, or by its date if it does not begin on its billing day.
-    pub(super) fn name(&self, time: Time) -> String {
-        let (_, date, calendar) = self.starts[self.next_after(time) - 1];
-        match calendar.is_billing_day(date) {
-            true => format!("{}-{:02}", date.year, date.month),
-            false => format!("{}-{:02}-{:02}", date.year, date.month, date.day),
-        }
-    }
-
-    /// The running window keeps its end. One window leads from there to a new boundary.
-    pub(super) fn change(&mut self, now: Time, calendar: Calendar) {
-        let (window, next) = (self.window, self.next_after(now));
-        let (end, end_date, _) = self.starts[next];
-        let later = calendar
-            .boundaries(window)
-            .filter(|(time, date)| match window {
-                Window::Day => *time > end + DAY / 2,
-                _ => *date > end_date && *time > end + 10 * HOUR,
-            });
-        self.starts.truncate(next);
-        let starts = [(end, end_date)].into_iter().chain(later);
-        self.starts
-            .extend(starts.map(|(time, date)| (time, date, calendar)));
+    /// The window at a time, if this calendar has always been in force.
+    pub(super) fn window(self, window: Window, time: Time) -> Span {
+        let shift = match window {
+            Window::Open => return (0, Time::MAX),
+            Window::Minute | Window::Fixed(_) => 0,
+            Window::Hour => self.zone.offset * 60_000,
+            _ => {
+                let [start, end] = self.boundaries(window, time);
+                return (start.0, end.0);
+            }
+        };
+        let start = time - time.saturating_add_signed(shift) % window.length();
+        (start, start + window.length())
     }
 }

@@ -1,35 +1,43 @@
 //! Divides usage into its four parts, as "How usage is divided" in `docs/guides/billing.md` says.
 
 use super::terms::WindowId;
-use super::{Meter, Model, Parts, Source, Time, Usage, Window};
+use super::{Meter, Model, Parts, Source, Time, Usage};
 
 /// A window, the start of its account, and the key or user that it counts for.
 pub(super) type CountId = (WindowId, Time, usize);
 
+/// The size of a quota, and its kind of overage.
+type Size = (u64, &'static str);
+
 /// The revision of the terms, the quota's size and the units of each arrival, ordered by revision.
 #[derive(Default)]
-pub(super) struct Count(Vec<(usize, u64, u64)>);
+pub(super) struct Count(Vec<(usize, Size, u64)>);
+
+/// How many units some arrivals include if they come in this order.
+fn included(arrivals: &[(usize, Size, u64)]) -> u64 {
+    arrivals.iter().fold(0, |sum, (_, (size, _), units)| {
+        sum + size.saturating_sub(sum).min(*units)
+    })
+}
 
 impl Count {
-    /// How many units would be included if all had arrived in the order of their terms.
-    fn included(&self) -> u64 {
-        self.0.iter().fold(0, |sum, (_, size, units)| {
-            sum + size.saturating_sub(sum).min(*units)
-        })
-    }
-
-    /// Counts units, and returns how many of them are within the quota.
-    fn add(&mut self, revision: usize, size: u64, units: u64) -> u64 {
-        let before = self.included();
+    /// Counts units. Returns how many of them the quota includes, and how many are within it if usage
+    /// under a later quota is left out.
+    fn add(&mut self, revision: usize, size: Size, units: u64) -> (u64, u64) {
+        let later = self.0.iter().position(|it| it.0 > revision && it.1 != size);
+        let taken = included(&self.0[..later.unwrap_or(self.0.len())]);
+        let before = included(&self.0);
         self.0.push((revision, size, units));
         self.0.sort_by_key(|it| it.0);
-        self.included() - before
+        (included(&self.0) - before, size.0.saturating_sub(taken))
     }
 }
 
 /// What one quota says of some arriving units.
 struct Counted {
     window: WindowId,
+    /// The first so many units are included.
+    included: u64,
     /// The first so many units are within the quota.
     within: u64,
     is_billed: bool,
@@ -54,11 +62,18 @@ impl Model {
             Source::CutOffEdge(since) => since,
             Source::Edge | Source::Report => usage.admitted,
         };
+        // A period that begins after the license's end gets no usage.
+        let last = self.report_date(license, usage.admitted);
+        let date = if last < self.period(usage.admitted).0 {
+            last
+        } else {
+            usage.admitted
+        };
         // The terms that an edge last knew end with the period in which they were replaced.
-        let terms_at = known_at.max(self.window(Window::Period, usage.admitted).0);
+        let terms_at = known_at.max(self.period(date).0);
         for &(meter, units) in usage.costs.iter().filter(|it| it.1 > 0) {
             let counted = self.count(&usage, (meter, units), known_at, terms_at);
-            let parts = self.divide(&usage, (meter, units), &counted, terms_at);
+            let parts = self.divide(&usage, (meter, units), &counted, (date, terms_at));
             self.bill(now, license, terms_at, meter, parts);
         }
     }
@@ -88,7 +103,7 @@ impl Model {
                 !is_reset && (it.per == "customer" || terms.is_in_use(caller.license))
             });
             let (terms, quota) = current.map_or((known, quota), |it| (terms, it));
-            let size = terms.size(&quota, window, self.window(quota.window, usage.admitted).1);
+            let size = terms.size(&quota, window);
             let subject = match quota.per {
                 "key" => caller.key,
                 "user" => caller.user,
@@ -97,10 +112,13 @@ impl Model {
             // Only the changes within a window put its usage in order.
             let revision = revision.max(self.revision_at(window.2));
             let count = self.counts.entry((window, known.account(window), subject));
-            let within = count.or_default().add(revision, size, units);
-            let within = current.map_or(units, |_| within);
+            let fit = count
+                .or_default()
+                .add(revision, (size, quota.overage), units);
+            let (included, within) = current.map_or((units, units), |_| fit);
             counted.push(Counted {
                 window,
+                included,
                 within,
                 is_billed: quota.overage == "bill",
             });
@@ -113,7 +131,7 @@ impl Model {
         usage: &Usage,
         (meter, units): (Meter, u64),
         counted: &[Counted],
-        terms_at: Time,
+        (date, terms_at): (Time, Time),
     ) -> Parts {
         let (license, terms) = (usage.caller.license, self.terms_at(terms_at));
         let is_trial = terms.licenses[&license].status == "trialing";
@@ -131,7 +149,7 @@ impl Model {
             let extended = counted.iter().find(|it| Some(it.window) == window);
             let expires = credit.expires.unwrap_or(Time::MAX);
             if credit.meter == meter
-                && usage.admitted < expires
+                && date < expires
                 && (credit.license == license || extended.is_some())
             {
                 usable.push((expires, number, extended));
@@ -146,7 +164,7 @@ impl Model {
             let payer = usable.iter().find(|(_, number, extended)| {
                 self.credits[*number].units > 0 && (is_overage || extended.is_some_and(is_beyond))
             });
-            if !counted.iter().any(is_beyond) {
+            if counted.iter().all(|it| unit <= it.included) {
                 parts.included += 1;
             } else if let Some((_, number, _)) = payer {
                 self.credits[*number].units -= 1;

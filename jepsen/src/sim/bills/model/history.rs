@@ -1,6 +1,6 @@
 //! The model's input: what administrators did, and what clients were told.
 //!
-//! A history has one customer. Plans, licenses, keys and credits are numbered from 0.
+//! Each customer has its own history. Plans, licenses, keys and credits are numbered from 0.
 
 use super::calendar::{Calendar, Time, Window};
 
@@ -16,6 +16,8 @@ pub(crate) enum Event {
     Schedule(usize, Option<Scheduled>),
     /// The customer and its licenses get another calendar.
     Calendar(Calendar),
+    /// All licenses begin a new period at once, under this calendar with an anchor.
+    NewPeriod(Calendar),
     /// A license now has this many seats taken.
     Seats(usize, u32),
     Credit(Credit),
@@ -38,6 +40,7 @@ pub(crate) struct Quota {
     pub route: Option<&'static str>,
     pub size: u64,
     pub overage: &'static str,
+    pub cap: Option<u64>,
     pub is_shadow: bool,
 }
 
@@ -48,10 +51,20 @@ pub(crate) struct License {
     pub pinned: Option<usize>,
     pub status: &'static str,
     pub expires: Option<Time>,
+    /// When its grace ends, while it is `past_due`.
+    pub grace_ends: Option<Time>,
     pub overridden: Option<Override>,
 }
 
-#[derive(Clone, Copy, Debug)]
+impl License {
+    /// When it stops working by itself.
+    pub(crate) fn end(&self) -> Time {
+        let ends = [self.expires, self.grace_ends].into_iter().flatten();
+        ends.fold(Time::MAX, Time::min)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Override {
     pub quota: &'static str,
     pub size: u64,
@@ -68,6 +81,8 @@ pub(crate) enum OnSwitch {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scheduled {
     pub at: Time,
+    /// True if it is for the end of the running period, whenever that turns out to be.
+    pub is_at_period_end: bool,
     pub plan: usize,
     pub on_switch: OnSwitch,
 }

@@ -8,23 +8,23 @@ mod division;
 mod history;
 mod statements;
 mod terms;
+mod windows;
 
-pub(super) use calendar::{Calendar, DAY, HOUR, MINUTE, NEW_YEAR, Time, Window};
+pub(super) use calendar::{Calendar, DAY, HOUR, MINUTE, NEW_YEAR, Span, Time, Window, Zone};
 pub(super) use history::{
     Caller, Credit, Event, License, Meter, OnSwitch, Override, Quota, Scheduled, Source, Usage,
 };
 pub(super) use statements::{Meters, Parts, Segment, Statement, Statements};
 pub(super) use terms::Terms;
 
-use calendar::Windows;
 use std::collections::BTreeMap;
+use windows::Windows;
 
 /// Everything that has happened to one customer.
 pub(super) struct Model {
     /// How long after its end a period closes.
     grace: u64,
-    days: Windows,
-    periods: Windows,
+    windows: Windows,
     /// Every state that the catalog has had, oldest first.
     terms: Vec<Terms>,
     scheduled: BTreeMap<usize, Scheduled>,
@@ -41,8 +41,7 @@ impl Model {
     pub(super) fn new(calendar: Calendar, grace: u64) -> Self {
         Self {
             grace,
-            days: Windows::new(Window::Day, calendar),
-            periods: Windows::new(Window::Period, calendar),
+            windows: Windows::new(calendar),
             terms: vec![Terms::default()],
             scheduled: BTreeMap::new(),
             seats: Vec::new(),
@@ -64,10 +63,8 @@ impl Model {
             Event::License(number, license, how) => self.set_license(now, number, license, how),
             Event::Schedule(license, Some(change)) => _ = self.scheduled.insert(license, change),
             Event::Schedule(license, None) => _ = self.scheduled.remove(&license),
-            Event::Calendar(calendar) => {
-                self.days.change(now, calendar);
-                self.periods.change(now, calendar);
-            }
+            Event::Calendar(calendar) => self.windows.change(now, calendar),
+            Event::NewPeriod(calendar) => self.begin_period(now, calendar),
             Event::Seats(license, taken) => self.seats.push((now, license, taken)),
             Event::Credit(credit) => self.credits.push(credit),
             Event::Void(credit) => self.credits[credit].units = 0,
@@ -80,17 +77,18 @@ impl Model {
         }
     }
 
-    /// The start and the end of the window at a time.
-    pub(super) fn window(&self, window: Window, time: Time) -> (Time, Time) {
-        match window {
-            Window::Day => self.days.at(time),
-            Window::Period => self.periods.at(time),
-            Window::Open => (0, Time::MAX),
-        }
+    /// The window at a time. It is that of a license, or of the customer for `None`.
+    pub(super) fn window(&self, window: Window, owner: Option<usize>, time: Time) -> Span {
+        let created = owner.map_or(0, |license| self.created(license));
+        self.windows.window(window, created, time).0
+    }
+
+    pub(super) fn period(&self, time: Time) -> Span {
+        self.windows.period(time)
     }
 
     pub(super) fn period_name(&self, time: Time) -> String {
-        self.periods.name(time)
+        self.windows.name(time)
     }
 
     pub(super) fn created(&self, license: usize) -> Time {

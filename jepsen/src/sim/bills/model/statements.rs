@@ -59,13 +59,13 @@ pub(super) struct Draft {
 impl Model {
     pub(super) fn draft(&mut self, license: usize, time: Time) -> &mut Draft {
         self.drafts
-            .entry((license, self.periods.at(time).0))
+            .entry((license, self.period(time).0))
             .or_default()
     }
 
     /// True if a license's period at `time` is closed by now.
     pub(crate) fn is_closed(&self, now: Time, license: usize, time: Time) -> bool {
-        let (start, end) = self.periods.at(time);
+        let (start, end) = self.period(time);
         let draft = self.drafts.get(&(license, start));
         now >= end + self.grace || draft.is_some_and(|it| it.closed_early.is_some())
     }
@@ -73,7 +73,7 @@ impl Model {
     /// The statement that takes the adjustments of the period at `time`.
     fn open_statement(&mut self, now: Time, license: usize, mut time: Time) -> &mut Statement {
         while self.is_closed(now, license, time) {
-            time = self.periods.at(time).1.max(now);
+            time = self.period(time).1.max(now);
         }
         &mut self.draft(license, time).adjustments
     }
@@ -87,7 +87,7 @@ impl Model {
         parts: Parts,
     ) {
         if self.is_closed(now, license, time) {
-            let period = self.periods.name(time);
+            let period = self.period_name(time);
             let late = &mut self.open_statement(now, license, time).late;
             parts.add_to(late.entry(period).or_default(), meter);
         } else {
@@ -103,7 +103,7 @@ impl Model {
         meter: Meter,
         units: i64,
     ) {
-        let correction = (self.periods.name(time), meter.to_owned(), units);
+        let correction = (self.period_name(time), meter.to_owned(), units);
         self.open_statement(now, license, time)
             .corrections
             .push(correction);
@@ -117,12 +117,12 @@ impl Model {
         for &license in self.terms_at(now).licenses.keys() {
             let mut from = self.created(license);
             while from <= now {
-                let (start, end) = self.periods.at(from);
+                let (start, end) = self.period(from);
                 let terms = &self.terms[self.revision_at(from)..=self.revision_at(end - 1)];
                 let draft = self.drafts.get(&(license, start)).cloned();
                 if draft.is_some() || terms.iter().any(|it| it.is_in_use(license)) {
                     let statement = self.statement(license, from, draft.unwrap_or_default());
-                    statements.insert((license, self.periods.name(from)), statement);
+                    statements.insert((license, self.period_name(from)), statement);
                 }
                 from = end;
             }
@@ -131,24 +131,28 @@ impl Model {
     }
 
     fn statement(&self, license: usize, from: Time, draft: Draft) -> Statement {
-        let bounds = self.periods.at(from);
+        let bounds = self.period(from);
         // A closed statement never changes.
         let last = draft.closed_early.unwrap_or(Time::MAX).min(bounds.1 - 1);
-        let mut segments = Vec::new();
-        for terms in &self.terms[self.revision_at(from)..=self.revision_at(last)] {
+        let mut segments: Vec<Segment> = Vec::new();
+        let all = &self.terms[self.revision_at(from)..=self.revision_at(last)];
+        let changes = all.iter().skip(1).map(|it| it.since).chain([bounds.1]);
+        for (terms, changed) in all.iter().zip(changes) {
             let (from, it) = (terms.since.max(from), terms.licenses[&license]);
+            let to = changed.min(it.end());
             let terms = (it.plan, terms.version(license), it.status.to_owned());
-            segments.push(Segment {
-                from,
-                terms,
-                ..Segment::default()
-            });
+            match segments.last_mut() {
+                _ if to <= from => {}
+                Some(last) if last.to == from && last.terms == terms => last.to = to,
+                _ => segments.push(Segment {
+                    from,
+                    to,
+                    terms,
+                    ..Segment::default()
+                }),
+            }
         }
-        segments.dedup_by(|later, earlier| later.terms == earlier.terms);
-
-        let (mut to, mut meters) = (bounds.1, Meters::new());
-        for segment in segments.iter_mut().rev() {
-            segment.to = std::mem::replace(&mut to, segment.from);
+        for segment in &mut segments {
             for &(time, _, taken) in self.seats.iter().filter(|it| it.1 == license) {
                 if time <= segment.from {
                     segment.seats = taken;
@@ -156,14 +160,16 @@ impl Model {
                     segment.seats = segment.seats.max(taken);
                 }
             }
-            for (time, meter, parts) in &draft.usage {
-                if (segment.from..segment.to).contains(time) {
-                    parts.add_to(&mut segment.meters, meter);
-                    parts.add_to(&mut meters, meter);
-                }
-            }
         }
-        let plan = self.terms_at(last).licenses[&license].plan;
+        let mut meters = Meters::new();
+        for (time, meter, parts) in &draft.usage {
+            let after = segments.partition_point(|it| it.from <= *time);
+            parts.add_to(&mut segments[after.saturating_sub(1)].meters, meter);
+            parts.add_to(&mut meters, meter);
+        }
+        let plan = segments
+            .last()
+            .map_or(self.terms_at(last).licenses[&license].plan, |it| it.terms.0);
         Statement {
             bounds,
             plan,

@@ -1,6 +1,6 @@
 //! Which plans and quotas are in force at each time, as in `docs/guides/changing-plans.md`.
 
-use super::{License, Meter, Model, OnSwitch, Quota, Time, Window};
+use super::{Calendar, License, Meter, Model, OnSwitch, Quota, Time, Window};
 use std::collections::BTreeMap;
 
 /// The catalog between one change and the next.
@@ -21,17 +21,17 @@ pub(super) type WindowId = (&'static str, Option<usize>, Time);
 struct Switched {
     account: Time,
     account_of_plan: BTreeMap<usize, Time>,
-    /// For each account, the time of its last `prorate`, and the sum of size × time until then.
-    prorated: BTreeMap<Time, (Time, u64)>,
+    prorated: BTreeMap<Time, Prorated>,
 }
 
-impl Switched {
-    fn prorated(&self) -> (Time, u64) {
-        *self
-            .prorated
-            .get(&self.account)
-            .unwrap_or(&(self.account, 0))
-    }
+/// An account whose size is the mean of several over the time from `from` to `to`.
+#[derive(Clone, Copy)]
+struct Prorated {
+    from: Time,
+    to: Time,
+    /// The time of the last `prorate`, and the sum of size × time until then.
+    until: Time,
+    sum: u64,
 }
 
 impl Terms {
@@ -42,8 +42,7 @@ impl Terms {
 
     pub(crate) fn is_in_use(&self, license: usize) -> bool {
         self.licenses.get(&license).is_some_and(|it| {
-            !matches!(it.status, "suspended" | "cancelled")
-                && it.expires.is_none_or(|end| self.since < end)
+            !matches!(it.status, "suspended" | "cancelled") && self.since < it.end()
         })
     }
 
@@ -73,7 +72,7 @@ impl Terms {
     }
 
     /// A quota per customer has the size and the overage of the largest among the licenses in use.
-    pub(super) fn in_force(&self, license: usize, quota: &Quota) -> Option<Quota> {
+    pub(crate) fn in_force(&self, license: usize, quota: &Quota) -> Option<Quota> {
         if quota.per != "customer" {
             return self.own(license, quota);
         }
@@ -83,12 +82,14 @@ impl Terms {
             .max_by_key(|it| it.size)
     }
 
-    /// The quota that a license's credits extend: one without routes, and then the longest.
+    /// The quota that a license's credits extend: one without routes, then the longest, and then the first.
     pub(super) fn extended(&self, license: usize, meter: Meter) -> Option<Quota> {
         let quotas = self.quotas(license).into_iter();
         let suitable =
             quotas.filter(|it| it.meter == meter && matches!(it.per, "customer" | "license"));
-        suitable.max_by_key(|it| (it.route.is_none(), it.window))
+        suitable
+            .rev()
+            .max_by_key(|it| (it.route.is_none(), it.window.length()))
     }
 
     /// The start of the account that counts in a window.
@@ -106,14 +107,32 @@ impl Terms {
     }
 
     /// The size of a quota in a window that may have been prorated.
-    pub(super) fn size(&self, quota: &Quota, window: WindowId, end: Time) -> u64 {
-        let switched = self
-            .switched
-            .get(&window)
-            .filter(|_| quota.window != Window::Open);
-        switched.map_or(quota.size, |it| {
-            let (until, sum) = it.prorated();
-            (sum + quota.size * (end - until)) / (end - it.account)
+    pub(super) fn size(&self, quota: &Quota, window: WindowId) -> u64 {
+        let switched = self.switched.get(&window);
+        let prorated = switched.and_then(|it| it.prorated.get(&it.account));
+        prorated.map_or(quota.size, |it| {
+            (it.sum + quota.size * (it.to - it.until)) / (it.to - it.from)
+        })
+    }
+
+    /// The size of a quota in a license's plan, without an override.
+    pub(crate) fn of_plan(&self, license: usize, name: &str) -> Option<u64> {
+        let quotas = &self.plans[&self.licenses[&license].plan][self.version(license) - 1];
+        quotas.iter().find(|it| it.name == name).map(|it| it.size)
+    }
+
+    /// Every quota that a plan has or had.
+    fn all_quotas(&self) -> Vec<Quota> {
+        let quotas = self.plans.values().flatten().flatten();
+        let by_name: BTreeMap<_, _> = quotas.map(|it| (it.name, *it)).collect();
+        by_name.into_values().collect()
+    }
+
+    fn switched(&mut self, id: WindowId) -> &mut Switched {
+        let account = id.2;
+        self.switched.entry(id).or_insert(Switched {
+            account,
+            ..Switched::default()
         })
     }
 }
@@ -137,16 +156,19 @@ impl Model {
 
     pub(super) fn window_id(&self, license: usize, quota: &Quota, time: Time) -> WindowId {
         let owner = (quota.per != "customer").then_some(license);
-        (quota.name, owner, self.window(quota.window, time).0)
+        (quota.name, owner, self.window(quota.window, owner, time).0)
     }
 
     /// The next time at which the terms change by themselves.
     pub(crate) fn next_due(&self) -> Option<Time> {
         let terms = self.terms_at(Time::MAX);
-        let ends = terms
-            .licenses
-            .values()
-            .flat_map(|it| [it.expires, it.overridden.and_then(|it| it.until)]);
+        let ends = terms.licenses.values().flat_map(|it| {
+            [
+                it.expires,
+                it.grace_ends,
+                it.overridden.and_then(|it| it.until),
+            ]
+        });
         let ends = ends.flatten().filter(|end| *end > terms.since);
         ends.chain(self.scheduled.values().map(|it| it.at)).min()
     }
@@ -175,18 +197,29 @@ impl Model {
         let Some(old) = old.filter(|old| (old.plan, old.pinned) != (new.plan, new.pinned)) else {
             return self.terms.push(after);
         };
-        let quotas = before.plans.values().flatten().flatten();
-        let quotas: BTreeMap<_, _> = quotas.map(|it| (it.name, it)).collect();
-        for quota in quotas.into_values() {
+        if let Some(own) = new.overridden.filter(|_| new.overridden == old.overridden)
+            && before
+                .of_plan(number, own.quota)
+                .is_some_and(|size| size < own.size)
+            && after
+                .of_plan(number, own.quota)
+                .is_some_and(|size| own.size < size)
+        {
+            after.licenses.insert(
+                number,
+                License {
+                    overridden: None,
+                    ..new
+                },
+            );
+        }
+        for quota in &before.all_quotas() {
             let is_affected = before
                 .own(number, quota)
                 .or(after.own(number, quota))
                 .is_some();
             let id = self.window_id(number, quota, now);
-            let window = after.switched.entry(id).or_insert(Switched {
-                account: id.2,
-                ..Switched::default()
-            });
+            let window = after.switched(id);
             let left = window.account;
             if now > id.2 {
                 window.account_of_plan.entry(old.plan).or_insert(left);
@@ -198,10 +231,46 @@ impl Model {
             }
             if is_affected && how == OnSwitch::Prorate && window.account == left {
                 let size = before.in_force(number, quota).map_or(0, |it| it.size);
-                let (until, sum) = window.prorated();
-                window
-                    .prorated
-                    .insert(left, (now, sum + size * (now - until)));
+                let from = left.max(self.created(id.1.unwrap_or(0)));
+                let to = self
+                    .windows
+                    .window(quota.window, id.1.map_or(0, |it| self.created(it)), now)
+                    .1;
+                let it = (window.prorated.entry(left)).or_insert(Prorated {
+                    from,
+                    to,
+                    until: from,
+                    sum: 0,
+                });
+                (it.sum, it.until) = (it.sum + size * (now - it.until), now);
+            }
+        }
+        self.terms.push(after);
+    }
+
+    /// Begins a new period, in which every quota with a window is whole unless licenses share it.
+    pub(super) fn begin_period(&mut self, now: Time, calendar: Calendar) {
+        self.windows.cut(now, calendar);
+        let end = self.period(now).1;
+        for change in self.scheduled.values_mut().filter(|it| it.is_at_period_end) {
+            change.at = end;
+        }
+        let (before, mut after) = (self.terms_at(now - 1), self.next_terms(now));
+        for quota in before
+            .all_quotas()
+            .iter()
+            .filter(|it| it.window != Window::Open)
+        {
+            for &number in before.licenses.keys() {
+                let is_affected = before
+                    .own(number, quota)
+                    .or(after.own(number, quota))
+                    .is_some();
+                if is_affected && !self.was_shared(number, quota) {
+                    let window = after.switched(self.window_id(number, quota, now));
+                    window.account = now;
+                    window.account_of_plan.values_mut().for_each(|it| *it = now);
+                }
             }
         }
         self.terms.push(after);

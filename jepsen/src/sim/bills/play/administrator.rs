@@ -1,11 +1,11 @@
 //! The steps that an administrator takes.
 
-use super::setup::draw_calendar;
 use super::timing::QUARTER;
-use super::{CUSTOMER, PLANS, Player, files};
+use super::{PLANS, Player, files};
 use crate::sim::bills::model::{
-    Calendar, Credit, DAY, Event, License, OnSwitch, Override, Scheduled, Time, Window,
+    Credit, DAY, Event, License, OnSwitch, Override, Scheduled, Time, Window,
 };
+use crate::sim::bills::rules::Observation;
 use crate::sim::bills::timestamp;
 use crate::sim::catalog::{self, name};
 use crate::sim::cluster::items_of;
@@ -26,17 +26,20 @@ pub(super) const USERS: u32 = 2;
 /// The keys of each license.
 pub(super) const KEYS: [Environment; 3] = [Environment::Live, Environment::Live, Environment::Test];
 
-fn license_id(number: usize) -> Name {
-    name(&format!("l{number}"))
-}
-
 fn billing(change: BillingChange) -> Change {
     Change::Billing(Box::new(Tagged(change)))
 }
 
 impl Player {
+    pub(super) fn license_id(&self, number: usize) -> Name {
+        name(&format!(
+            "l{}",
+            self.customer.license_numbers().start + number
+        ))
+    }
+
     /// Makes a change, and returns the time that the audit log gives it.
-    fn commit(&mut self, change: Change) -> Time {
+    pub(super) fn commit(&mut self, change: Change) -> Time {
         let before = self.cluster.world.raft.log.len();
         self.cluster.commit(change.clone());
         self.note_change();
@@ -51,19 +54,27 @@ impl Player {
         self.record(time, event);
     }
 
-    fn apply(&mut self, file: &str) -> Time {
+    pub(super) fn apply(&mut self, file: &str) -> Time {
         self.commit(Change::Apply {
             items: items_of(file),
         })
     }
 
-    pub(super) fn sign_up(&mut self) {
+    pub(super) fn publish_plans(&mut self) {
         self.commit(billing(BillingChange::Settings {
             grace_ms: Some(self.setup.grace),
             retention_days: None,
         }));
         (0..PLANS).for_each(|plan| self.add_version(plan));
+    }
+
+    pub(super) fn sign_up(&mut self) {
+        self.apply(&files::customer(
+            &self.customer.id(),
+            self.customer.calendar,
+        ));
         self.add_license();
+        self.choose_caller();
     }
 
     /// Draws a size that no quota has had, so that one of several is always the largest.
@@ -79,16 +90,21 @@ impl Player {
     fn add_version(&mut self, plan: usize) {
         let mut quotas = self.setup.quotas.clone();
         quotas.retain(|_| self.rng.chance(850));
+        for quota in quotas.iter_mut().filter(|it| !it.is_shadow) {
+            quota.overage = self.rng.pick(self.setup.overages);
+        }
+        if let Some(plans) = &self.setup.template {
+            quotas.clone_from(&plans[plan % plans.len()]);
+        }
         for quota in &mut quotas {
             quota.size = self.draw_size();
-            if !quota.is_shadow {
-                quota.overage = self.rng.pick(&[
-                    "bill", "bill", "bill", "bill", "grace", "throttle", "reject",
-                ]);
-            }
+            let has_cap =
+                quota.overage == "grace" || (quota.overage == "bill" && self.rng.chance(400));
+            quota.cap = has_cap.then(|| self.rng.between(20, 200));
         }
         let version = self.terms().plans.get(&plan).map_or(0, Vec::len) + 1;
         let time = self.apply(&files::plan(plan, version, &quotas, &self.setup));
+        self.other.record(time, Event::Plan(plan, quotas.clone()));
         self.record(time, Event::Plan(plan, quotas));
     }
 
@@ -98,15 +114,15 @@ impl Player {
     }
 
     /// Picks a license, most often the caller's, at a moment when it will not change by itself.
-    fn pick_license(&mut self) -> (usize, License) {
+    pub(super) fn pick_license(&mut self) -> (usize, License) {
         self.avoid_boundaries();
-        let any = self.rng.index(self.keys.len());
-        let number = self.rng.pick(&[any, self.caller.license]);
+        let any = self.rng.index(self.customer.keys.len());
+        let number = self.rng.pick(&[any, self.customer.caller.license]);
         (number, self.terms().licenses[&number])
     }
 
     /// Leaves out an override that a file could not state any more.
-    fn restated(&mut self, mut license: License) -> License {
+    pub(super) fn restated(&mut self, mut license: License) -> License {
         let now = self.now();
         let versions = &self.terms().plans[&license.plan];
         let quotas = &versions[license.pinned.unwrap_or(versions.len()) - 1];
@@ -118,21 +134,25 @@ impl Player {
     }
 
     fn state(&mut self, number: usize, license: License, how: OnSwitch, more: &str) -> Time {
-        let license = self.restated(license);
-        let time = self.apply(&files::license(number, license, self.own_billing_day, more));
+        let mut license = self.restated(license);
+        let mut file = files::license((&self.customer, number), license, &self.setup, more);
+        let expires = format!("expires = {:?}", timestamp(self.period_end(self.now())));
+        file = file.replace(&expires, "expires = 'period-end'");
+        let time = self.apply(&file);
+        let grace_ends = license
+            .grace_ends
+            .unwrap_or(time + self.setup.past_due_grace);
+        license.grace_ends = (license.status == "past_due").then(|| self.note_deadline(grace_ends));
         self.record(time, Event::License(number, license, how));
         time
     }
 
     pub(super) fn add_license(&mut self) {
         self.avoid_boundaries();
-        let number = self.keys.len();
+        let number = self.customer.keys.len();
         // A new license shares the periods of the others only if one of them is still running.
         let has_peer = (0..number).any(|it| self.terms().is_in_use(it));
-        // It does not share their days while those are still on the way to a new time zone.
-        let has_other_days =
-            self.setup.has(Window::Day) && self.now() < self.calendar_changed_at + 3 * DAY;
-        if number == LICENSES_MAX || has_other_days || (number > 0 && !has_peer) {
+        if number == LICENSES_MAX || (number > 0 && !has_peer) {
             return;
         }
         let license = License {
@@ -140,13 +160,15 @@ impl Player {
             pinned: None,
             status: self.rng.pick(&["active", "active", "active", "trialing"]),
             expires: None,
+            grace_ends: None,
             overridden: None,
         };
         self.state(number, license, OnSwitch::Keep, "");
+        let (id, slot) = (self.license_id(number), Slot::of(&self.customer.id()));
         let create = |wanted| {
             let random = [(); RANDOM_BYTES].map(|()| self.rng.next().to_le_bytes()[0]);
-            let key = compose(wanted, Slot::of(CUSTOMER), &random);
-            let mut item = catalog::key_item(key.key, license_id(number));
+            let key = compose(wanted, slot, &random);
+            let mut item = catalog::key_item(key.key, id.clone());
             if let Item::Key { environment, .. } = &mut item {
                 *environment = wanted;
             }
@@ -154,8 +176,8 @@ impl Player {
         };
         let (items, credentials) = KEYS.into_iter().map(create).unzip();
         self.commit(Change::Apply { items });
-        self.keys.push(credentials);
-        self.seats.push(0);
+        self.customer.keys.push(credentials);
+        self.customer.seats.push(0);
         (1..=USERS).for_each(|taken| self.set_seats(number, taken));
     }
 
@@ -173,7 +195,8 @@ impl Player {
         let newest = self.terms().plans[&plan].len();
         let pinned = self.rng.chance(250).then(|| 1 + self.rng.index(newest));
         if (plan, pinned.unwrap_or(newest)) != (old.plan, self.terms().version(number)) {
-            let how = self.draw_on_switch();
+            let (how, own) = (self.draw_on_switch(), self.restated(old).overridden);
+            let before = own.and_then(|it| self.terms().of_plan(number, it.quota));
             self.state(
                 number,
                 License {
@@ -184,6 +207,18 @@ impl Player {
                 how,
                 &format!("on_switch = '{how:?}'"),
             );
+            let after = own.and_then(|it| self.terms().of_plan(number, it.quota));
+            if let (Some(own), Some(before), Some(after)) = (own, before, after) {
+                self.cluster.run_for(10);
+                let terms = self
+                    .cluster
+                    .ledger()
+                    .catalog()
+                    .license_terms(self.license_id(number).as_str());
+                let is_kept = !terms.overrides.is_empty();
+                let sizes = [before, own.size, after];
+                self.observe(Observation::Switch { sizes, is_kept });
+            }
         }
     }
 
@@ -191,12 +226,14 @@ impl Player {
         let (number, license) = self.pick_license();
         let plan = (license.plan + 1 + self.rng.index(PLANS - 1)) % PLANS;
         let (at, on_switch) = (self.draw_deadline(1000), self.draw_on_switch());
+        let is_at_period_end = at == self.period_end(self.now());
         let change = self.rng.chance(850).then_some(Scheduled {
             at,
+            is_at_period_end,
             plan,
             on_switch,
         });
-        let at = match at == self.period_end(self.now()) {
+        let at = match is_at_period_end {
             true => "period-end".to_owned(),
             false => timestamp(at),
         };
@@ -258,54 +295,9 @@ impl Player {
         self.state(number, License { expires, ..license }, OnSwitch::Keep, "");
     }
 
-    /// Changes the calendar of all licenses. The billing day is stated by them or by the customer.
-    pub(super) fn change_calendar(&mut self) {
-        self.avoid_boundaries();
-        // The model leaves out the special cases after a sign-up and after an early close.
-        let now = self.now();
-        let is_closed = (0..self.keys.len()).any(|it| self.model.is_closed(now, it, now));
-        if is_closed || !self.timing.has_usage_arrived || self.outage.is_some() {
-            return;
-        }
-        let (old, new) = (self.calendar, draw_calendar(&mut self.rng));
-        self.calendar = self.rng.pick(&[
-            new,
-            Calendar {
-                zone: new.zone,
-                ..old
-            },
-            Calendar {
-                zone: old.zone,
-                ..new
-            },
-        ]);
-        self.own_billing_day = self.rng.chance(400).then_some(self.calendar.billing_day);
-        let billing_day = self
-            .own_billing_day
-            .map_or(self.calendar.billing_day, |_| old.billing_day);
-        let mut file = files::customer(Calendar {
-            billing_day,
-            ..self.calendar
-        });
-        let mut events = vec![Event::Calendar(self.calendar)];
-        for (number, license) in self.terms().licenses.clone() {
-            let license = self.restated(license);
-            file += &files::license(number, license, self.own_billing_day, "");
-            events.push(Event::License(number, license, OnSwitch::Keep));
-        }
-        self.remark(format!(
-            "the customer's own billing day becomes {billing_day}"
-        ));
-        let time = self.apply(&file);
-        self.calendar_changed_at = time;
-        events
-            .into_iter()
-            .for_each(|event| self.record(time, event));
-    }
-
     pub(super) fn change_seats(&mut self) {
         let (number, _) = self.pick_license();
-        match self.seats[number] {
+        match self.customer.seats[number] {
             taken if taken > USERS && self.rng.chance(500) => self.set_seats(number, taken - 1),
             taken => self.set_seats(number, taken + 1),
         }
@@ -316,9 +308,9 @@ impl Player {
         if !self.setup.has_seats {
             return;
         }
-        let before = std::mem::replace(&mut self.seats[number], taken);
+        let before = std::mem::replace(&mut self.customer.seats[number], taken);
         let seat = Tagged(SeatId {
-            license: license_id(number),
+            license: self.license_id(number),
             environment: Environment::Live,
             user: name(&format!("u{}", before.min(taken))),
         });
@@ -342,7 +334,7 @@ impl Player {
         // An edge may sum the usage on both sides of an expiry, unless a quarter of an hour ends then.
         let expires = self.rng.chance(600).then(|| self.draw_deadline(QUARTER));
         let new = NewCredit {
-            license: license_id(license),
+            license: self.license_id(license),
             meter: name(meter),
             units,
             expires: expires.map(|it| Expiry::At(LedgerTime(it))),
@@ -359,31 +351,35 @@ impl Player {
         // A replica applies the change a moment after it is committed.
         self.cluster.run_for(10);
         let newest = self.cluster.ledger().credits_after(0).last();
-        self.credit_ids
+        self.customer
+            .credit_ids
             .push(newest.expect("the credit was added").0);
     }
 
     pub(super) fn void_credit(&mut self) {
         self.await_usage();
         self.avoid_boundaries();
-        let (now, number) = (self.now(), self.rng.index(self.model.credits.len()));
-        let credit = self.model.credits.get(number);
+        let (now, number) = (
+            self.now(),
+            self.rng.index(self.customer.model.credits.len()),
+        );
+        let credit = self.customer.model.credits.get(number);
         if credit.is_some_and(|it| it.units > 0 && it.expires.is_none_or(|end| now < end)) {
-            let credit = self.credit_ids[number];
+            let credit = self.customer.credit_ids[number];
             self.change(Change::VoidCredit { credit }, Event::Void(number));
         }
     }
 
     pub(super) fn correct(&mut self) {
         let (number, _) = self.pick_license();
-        let time = (self.now() - self.rng.below(20 * DAY)).max(self.model.created(number));
+        let time = (self.now() - self.rng.below(20 * DAY)).max(self.customer.model.created(number));
         let (meter, units) = (
             self.rng.pick(&["requests", "tokens"]),
             self.rng.pick(&[-500, -7, 12]),
         );
         let change = BillingChange::Correct {
-            license: license_id(number),
-            period: name(&self.model.period_name(time)),
+            license: self.license_id(number),
+            period: name(&self.customer.model.period_name(time)),
             meter: name(meter),
             part: Part::Overage,
             units,
@@ -395,12 +391,15 @@ impl Player {
     pub(super) fn close_early(&mut self) {
         self.await_usage();
         let (number, _) = self.pick_license();
-        let (now, mut time) = (self.now(), self.model.created(number));
-        while self.model.is_closed(now, number, time) {
+        let (now, mut time) = (self.now(), self.customer.model.created(number));
+        while self.customer.model.is_closed(now, number, time) {
             time = self.period_end(time);
         }
         if time <= now {
-            let (license, period) = (license_id(number), name(&self.model.period_name(time)));
+            let (license, period) = (
+                self.license_id(number),
+                name(&self.customer.model.period_name(time)),
+            );
             self.change(
                 billing(BillingChange::Close { license, period }),
                 Event::Close(number, time),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::Environment;
 use tollgate_core::protocol::relay::{RelayAnswer, ReservationAction};
-use tollgate_edge::{Call, Request, ReservationId, ReserveOptions};
+use tollgate_edge::{Call, Reason, Request, ReservationId, ReserveOptions};
 
 const RESERVATION_TTL: u64 = 15 * MINUTE;
 
@@ -20,8 +20,8 @@ pub(super) struct Reservation {
 impl Player {
     pub(super) fn choose_caller(&mut self) {
         let key = self.rng.pick(&[0, 0, 0, 0, 0, 1, 1, 1, 1, 2]);
-        self.caller = Caller {
-            license: self.rng.index(self.keys.len()),
+        self.customer.caller = Caller {
+            license: self.rng.index(self.customer.keys.len()),
             key,
             is_test: KEYS[key] == Environment::Test,
             user: self.rng.index(USERS as usize),
@@ -33,7 +33,7 @@ impl Player {
         let most = self.rng.pick(&[2, 20, 60]);
         let meters: &[Meter] = &["requests", "tokens"][..=self.rng.index(2)];
         Usage {
-            caller: self.caller,
+            caller: self.customer.caller,
             costs: meters
                 .iter()
                 .map(|it| (*it, self.rng.between(1, most)))
@@ -44,14 +44,14 @@ impl Player {
     }
 
     /// Makes the request of some usage at an edge, and waits for the answer.
-    fn call<T: 'static>(
+    pub(super) fn call<T: 'static>(
         &mut self,
         edge: usize,
         usage: &Usage,
         call: impl AsyncFnOnce(Call<'_>) -> T + 'static,
     ) -> T {
         let Usage { caller, costs, .. } = usage.clone();
-        let credential = self.keys[caller.license][caller.key].clone();
+        let credential = self.customer.keys[caller.license][caller.key].clone();
         let (path, user) = (format!("/{}", caller.route), format!("u{}", caller.user));
         self.cluster.world.checks += 1;
         self.cluster.wait(edge, async move |edge| {
@@ -89,6 +89,8 @@ impl Player {
                     ..usage
                 },
             );
+        } else if decision.reason() == Reason::QuotaExceeded {
+            self.insist(edge, usage);
         }
     }
 
@@ -187,8 +189,11 @@ impl Player {
         let mut usage = self.draw_usage(Source::Report);
         let most = self.rng.pick(&[0, 20_000, HOUR, 2 * DAY, 34 * DAY]);
         usage.admitted -= self.rng.below(most);
-        self.model.pass_time(self.now());
-        let date = self.model.report_date(usage.caller.license, usage.admitted);
+        self.customer.model.pass_time(self.now());
+        let date = self
+            .customer
+            .model
+            .report_date(usage.caller.license, usage.admitted);
         if self.counts_kept_until(date) < self.now() {
             return;
         }

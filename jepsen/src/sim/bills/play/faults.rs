@@ -99,6 +99,7 @@ impl Player {
             .rng
             .pick(&[any, self.cluster.world.raft.leader.unwrap_or(any)]);
         self.remark(format!("node {node} is killed"));
+        self.has_crashed = true;
         self.cluster.kill_node(node);
         self.cluster
             .world
@@ -126,11 +127,12 @@ impl Player {
     /// A crash loses open reservations, and may lose the usage of the last `journal_interval`. If
     /// the journal is lost too, so is all usage that the edge has not reported.
     fn crash_edge(&mut self, edge: usize) -> bool {
-        if self.at_risk.len() == self.setup.crashes {
+        if self.customer.at_risk.len() == self.setup.crashes {
             return false;
         }
         let now = self.now();
         self.cluster.world.reached = Reached::default();
+        self.has_crashed = true;
         self.cluster.replace_edge(edge, true);
         let is_lost = self.cluster.world.reached.has(Situation::JournalLost);
         let journal = if is_lost { "loses" } else { "keeps" };
@@ -143,7 +145,9 @@ impl Player {
         } else {
             now - JOURNAL_INTERVAL_MS
         };
-        self.at_risk.push(self.timing.take_in_flight(edge, since));
+        self.customer
+            .at_risk
+            .push(self.timing.take_in_flight(edge, since));
         self.reservations.retain(|it| it.edge != edge);
         self.note_fault();
         true

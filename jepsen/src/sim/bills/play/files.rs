@@ -1,8 +1,8 @@
 //! Writes the catalog files that the administrator of a history applies.
 
-use super::CUSTOMER;
-use super::setup::Setup;
-use crate::sim::bills::model::{Calendar, License, Quota, Time, Window};
+use super::Customer;
+use super::setup::{Setup, WINDOWS};
+use crate::sim::bills::model::{Calendar, License, Quota, Time};
 use crate::sim::bills::timestamp;
 use std::fmt::Debug;
 
@@ -15,13 +15,9 @@ fn field(name: &str, value: Option<impl Debug>) -> String {
     value.map_or(String::new(), |value| format!("{name} = {value:?}\n"))
 }
 
-pub(super) fn customer(
-    Calendar {
-        zone: (zone, _),
-        billing_day,
-    }: Calendar,
-) -> String {
-    format!("[[customer]]\nid = '{CUSTOMER}'\ntime_zone = '{zone}'\nbilling_day = {billing_day}\n")
+pub(super) fn customer(id: &str, calendar: Calendar) -> String {
+    let (zone, billing_day) = (calendar.zone.name, calendar.billing_day);
+    format!("[[customer]]\nid = '{id}'\ntime_zone = '{zone}'\nbilling_day = {billing_day}\n")
 }
 
 /// A feature with the version's number makes it a new version even if it has the same quotas.
@@ -37,18 +33,17 @@ pub(super) fn plan(plan: usize, version: usize, quotas: &[Quota], setup: &Setup)
             overage,
             ..
         } = *quota;
-        let window = match quota.window {
-            Window::Day => "day",
-            Window::Period => "billing_period",
-            Window::Open => "open",
-        };
+        let window = WINDOWS
+            .iter()
+            .find(|it| it.0 == quota.window)
+            .map_or("", |it| it.1);
         text += &format!(
             "[[plan.limit]]\nname = '{name}'\nmeter = '{meter}'\nper = '{per}'\n\
              quota = {size}\nwindow = '{window}'\noverage = '{overage}'\n"
         );
         text += &field("routes", quota.route);
         text += &field("shadow", quota.is_shadow.then_some(true));
-        text += &field("overage_cap", (overage == "grace").then_some(200));
+        text += &field("overage_cap", quota.cap);
         text += &field("throttle_rate", (overage == "throttle").then_some("1000/s"));
         text += &field("on_unavailable", setup.fails_open.then_some("allow"));
     }
@@ -57,19 +52,22 @@ pub(super) fn plan(plan: usize, version: usize, quotas: &[Quota], setup: &Setup)
 
 /// `more` holds further fields of the license.
 pub(super) fn license(
-    number: usize,
+    (customer, number): (&Customer, usize),
     license: License,
-    billing_day: Option<u64>,
+    setup: &Setup,
     more: &str,
 ) -> String {
     let License { plan, status, .. } = license;
+    let (number, id) = (customer.license_numbers().start + number, customer.id());
+    let grace = setup.past_due_grace / 1000;
     let time = |name, time: Option<Time>| field(name, time.map(timestamp));
     let mut text = format!(
-        "[[license]]\nid = 'l{number}'\ncustomer = '{CUSTOMER}'\nplan = 'p{plan}'\n\
-         status = '{status}'\npast_due_grace = '1000d'\n{more}\n"
+        "[[license]]\nid = 'l{number}'\ncustomer = '{id}'\nplan = 'p{plan}'\n\
+         status = '{status}'\npast_due_grace = '{grace}s'\n{more}\n"
     );
     text += &field("plan_version", license.pinned);
-    text += &field("billing_day", billing_day);
+    text += &field("billing_day", customer.own_billing_day);
+    text += &time("billing_anchor", customer.calendar.anchor);
     text += &time("expires", license.expires);
     if let Some(it) = license.overridden {
         text += &format!(

@@ -4,20 +4,23 @@
 //! certain wherever it matters (see `timing.rs`), so a history has exactly one correct bill.
 
 mod administrator;
+mod calendars;
 mod clients;
+mod customer;
 mod faults;
 mod files;
+mod refusals;
 mod setup;
 mod timing;
 
-use super::model::{Calendar, Caller, DAY, Event, Model, NEW_YEAR, Terms, Time, Window};
+use super::model::{DAY, Event, MINUTE, NEW_YEAR, Terms, Time};
 use crate::sim::Cluster;
 use crate::sim::rng::Rng;
 use crate::sim::scenario::Scenario;
-use setup::Setup;
+pub(super) use customer::Customer;
+use setup::{Setup, draw_calendar};
 use std::collections::BTreeSet;
 
-const CUSTOMER: &str = "acme";
 const EDGES: usize = 2;
 const PLANS: usize = 3;
 /// The least and the most steps of a history.
@@ -35,7 +38,9 @@ const COMMON_STEPS: [Step; 5] = [
 ];
 
 /// Each seed has only some of these, so that the others meet more often.
-const OPTIONAL_STEPS: [Step; 20] = [
+const OPTIONAL_STEPS: [Step; 22] = [
+    (Player::turn_to_other_customer, 1),
+    (Player::begin_period, 1),
     (Player::reserve, 4),
     (Player::end_reservation, 2),
     (Player::report, 4),
@@ -61,26 +66,17 @@ const OPTIONAL_STEPS: [Step; 20] = [
 pub(super) struct Player {
     pub(super) cluster: Cluster,
     pub(super) setup: Setup,
-    pub(super) history: Vec<(Time, Event)>,
-    /// For each crash of an edge, the places in the history of the usage that it may have lost.
-    pub(super) at_risk: Vec<Vec<usize>>,
+    /// The customer whom the next steps concern, and the one who waits.
+    customer: Customer,
+    other: Customer,
     /// Faults and other facts that the model does not need, for whoever reads the history.
     pub(super) remarks: Vec<(Time, String)>,
     rng: Rng,
-    /// The history so far, from which the player reads which steps are possible.
-    model: Model,
-    calendar: Calendar,
-    calendar_changed_at: Time,
-    /// The billing day that the licenses state themselves, if they do.
-    own_billing_day: Option<u64>,
+    began: Time,
+    /// True once a process has crashed, which can forfeit units.
+    has_crashed: bool,
     /// The sizes that quotas have had.
     sizes: BTreeSet<u64>,
-    /// The credentials and the number of taken seats of each license.
-    keys: Vec<Vec<String>>,
-    seats: Vec<u32>,
-    credit_ids: Vec<u64>,
-    /// Who makes the next requests.
-    caller: Caller,
     reservations: Vec<clients::Reservation>,
     outage: Option<faults::Outage>,
     timing: timing::Timing,
@@ -93,22 +89,17 @@ impl Player {
         let mut scenario = Scenario::scripted(EDGES);
         scenario.seed = seed;
         scenario.clocks.begin = NEW_YEAR + rng.between(100 * DAY, 465 * DAY);
-        let catalog = files::ROUTES.to_owned() + &files::customer(setup.calendar);
+        let [customer, other] =
+            [0, 1].map(|it| Customer::new(it, draw_calendar(&mut rng), setup.grace));
         Self {
-            cluster: Cluster::of(scenario, &catalog),
-            history: Vec::new(),
-            at_risk: Vec::new(),
+            began: scenario.clocks.begin,
+            cluster: Cluster::of(scenario, files::ROUTES),
+            customer,
+            other,
             remarks: Vec::new(),
             rng,
-            model: Model::new(setup.calendar, setup.grace),
-            calendar: setup.calendar,
-            calendar_changed_at: 0,
-            own_billing_day: None,
+            has_crashed: false,
             sizes: BTreeSet::new(),
-            keys: Vec::new(),
-            seats: Vec::new(),
-            credit_ids: Vec::new(),
-            caller: Caller::default(),
             reservations: Vec::new(),
             outage: None,
             timing: timing::Timing::default(),
@@ -116,10 +107,29 @@ impl Player {
         }
     }
 
+    /// The customers that have signed up.
+    pub(super) fn customers(&self) -> impl Iterator<Item = &Customer> {
+        [&self.customer, &self.other]
+            .into_iter()
+            .filter(|it| !it.keys.is_empty())
+    }
+
+    /// Goes on with the other customer, once nothing of this one is under way.
+    fn turn_to_other_customer(&mut self) {
+        self.reconnect();
+        self.end_reservations_by(Time::MAX);
+        self.await_usage();
+        std::mem::swap(&mut self.customer, &mut self.other);
+        self.timing.forbid_racing();
+        if self.customer.keys.is_empty() {
+            self.sign_up();
+        }
+    }
+
     /// Plays the whole history, and goes on until all its statements are closed.
     pub(super) fn play(&mut self) {
+        self.publish_plans();
         self.sign_up();
-        self.choose_caller();
         let optional = OPTIONAL_STEPS.into_iter().filter(|_| self.rng.chance(600));
         let steps = optional.chain(COMMON_STEPS);
         let steps: Vec<_> = steps
@@ -132,8 +142,11 @@ impl Player {
         self.reconnect();
         self.end_reservations_by(Time::MAX);
         // After an early close, the next period has adjustments too.
-        let end = self.period_end(self.period_end(self.now()));
-        self.sleep_until(end + self.setup.grace);
+        let ends = self
+            .customers()
+            .map(|it| it.model.period(it.model.period(self.now()).1).1);
+        let end = ends.fold(0, Time::max);
+        self.sleep_until(end + self.setup.grace + 2 * MINUTE);
         self.await_news();
     }
 
@@ -142,17 +155,16 @@ impl Player {
     }
 
     fn period_end(&self, time: Time) -> Time {
-        self.model.window(Window::Period, time).1
+        self.customer.model.period(time).1
     }
 
     fn terms(&mut self) -> &Terms {
-        self.model.pass_time(self.now());
-        self.model.terms_at(Time::MAX)
+        self.customer.model.pass_time(self.now());
+        self.customer.model.terms_at(Time::MAX)
     }
 
     fn record(&mut self, time: Time, event: Event) {
-        self.model.apply(time, event.clone());
-        self.history.push((time, event));
+        self.customer.record(time, event);
     }
 
     fn remark(&mut self, text: String) {

@@ -34,7 +34,6 @@ pub(super) struct Timing {
     changed_at: Time,
     /// The times for which an expiry or a change was ever announced.
     deadlines: Vec<Time>,
-    pub(super) has_usage_arrived: bool,
 }
 
 /// Usage that may not have reached the ledger yet.
@@ -96,7 +95,7 @@ impl Player {
         self.timing.in_flight.push(InFlight {
             edge,
             since,
-            place: self.history.len(),
+            place: self.customer.history.len(),
             is_billed,
         });
         self.timing.racer = Some(usage.caller);
@@ -106,7 +105,7 @@ impl Player {
 
     pub(super) fn await_usage(&mut self) {
         self.run_until(self.timing.arrived_at);
-        self.timing.has_usage_arrived |= self.timing.in_flight.drain(..).any(|it| it.is_billed);
+        self.customer.has_usage_arrived |= self.timing.in_flight.drain(..).any(|it| it.is_billed);
     }
 
     pub(super) fn await_recovery(&mut self) {
@@ -119,11 +118,37 @@ impl Player {
         self.avoid_boundaries();
     }
 
+    /// The kinds of windows that quotas have, each with the licenses that own one, or `None` for the customer.
+    fn windows(&self) -> impl Iterator<Item = (Window, Option<usize>)> {
+        let quotas = self
+            .setup
+            .quotas
+            .iter()
+            .filter(|it| it.window != Window::Open);
+        quotas.flat_map(|quota| {
+            let licenses = 0..self.customer.keys.len();
+            licenses.map(|it| (quota.window, (quota.per != "customer").then_some(it)))
+        })
+    }
+
+    /// True if an edge that knows the terms of `known_at` cannot tell when the period ends that runs at
+    /// `time`. It then divides usage only by quarters of an hour.
+    fn is_blurred(&self, known_at: Time, time: Time) -> bool {
+        let quotas = self
+            .customer
+            .model
+            .terms_at(known_at)
+            .quotas(self.customer.caller.license);
+        !self.period_end(time).is_multiple_of(QUARTER)
+            && quotas.iter().all(|it| it.window != Window::Period)
+    }
+
     /// The first end of a window, or deadline, after a time.
     fn boundary_after(&self, time: Time) -> Time {
         let ends = self
-            .period_end(time)
-            .min(self.model.window(Window::Day, time).1);
+            .windows()
+            .map(|(window, owner)| self.customer.model.window(window, owner, time).1);
+        let ends = ends.fold(self.period_end(time), Time::min);
         let deadlines = self.timing.deadlines.iter().copied();
         deadlines.filter(|it| *it > time).fold(ends, Time::min)
     }
@@ -137,10 +162,14 @@ impl Player {
     pub(super) fn avoid_boundaries(&mut self) {
         let mut boundary = self.boundary_after(self.now() - NEWS_MS);
         while boundary <= self.healthy_at() + ARRIVAL_MS {
-            self.run_until(match self.timing.deadlines.contains(&boundary) {
-                true => boundary.max(self.timing.healthy_at) + NEWS_MS,
-                false => boundary.max(self.timing.healthy_at) + CLOCK_ERROR_MS,
-            });
+            self.run_until(
+                match self.timing.deadlines.contains(&boundary)
+                    || self.is_blurred(self.now(), boundary - 1)
+                {
+                    true => boundary.max(self.timing.healthy_at) + NEWS_MS,
+                    false => boundary.max(self.timing.healthy_at) + CLOCK_ERROR_MS,
+                },
+            );
             boundary = self.boundary_after(boundary);
         }
     }
@@ -156,9 +185,14 @@ impl Player {
             // quotas include the same units or different ones.
             let may_be_summed = self.setup.quotas.len() == 1;
             let is_in_order = (outage.backlog.last()).is_none_or(|it| {
-                (may_be_summed && it.caller == self.caller) || it.admitted + QUARTER + MINUTE < now
+                (may_be_summed && it.caller == self.customer.caller)
+                    || it.admitted + QUARTER + MINUTE < now
             });
-            let is_certain = is_in_order && self.boundary_after(now - error) > now + error;
+            let margin = error + QUARTER;
+            let is_blurred = self.is_blurred(outage.since, now - margin)
+                && self.period_end(now - margin) < now + margin;
+            let is_certain =
+                is_in_order && !is_blurred && self.boundary_after(now - error) > now + error;
             return is_certain.then_some(Source::CutOffEdge(outage.since));
         }
         self.await_news();
@@ -168,7 +202,9 @@ impl Player {
                 || (self.timing.changed_at <= it.since
                     && self.boundary_after(it.since) > self.now())
         };
-        if self.timing.racer != Some(self.caller) || !self.timing.in_flight.iter().all(may_race) {
+        if self.timing.racer != Some(self.customer.caller)
+            || !self.timing.in_flight.iter().all(may_race)
+        {
             self.await_usage();
             self.await_news();
         }
@@ -179,23 +215,26 @@ impl Player {
     pub(super) fn draw_deadline(&mut self, step: u64) -> Time {
         let deadline = match self.rng.pick(&[0, 0, MINUTE, DAY, 40 * DAY]) {
             0 => self.period_end(self.now()),
-            most => (self.healthy_at() + ARRIVAL_MS + self.rng.below(most)).next_multiple_of(step),
+            most => self.healthy_at() + ARRIVAL_MS + self.rng.below(most),
         };
+        self.note_deadline(deadline.next_multiple_of(step))
+    }
+
+    /// Notes a time at which the terms change by themselves, and returns it.
+    pub(super) fn note_deadline(&mut self, deadline: Time) -> Time {
         self.timing.deadlines.push(deadline);
         deadline
     }
 
     /// Until when the ledger keeps the counts of all windows from a time on.
     pub(super) fn counts_kept_until(&self, time: Time) -> Time {
-        let reset = self.model.terms_at(time).newest_account();
-        let kept = |window| {
-            let (start, end) = self.model.window(window, time);
-            let next_end = self.model.window(window, end).1;
-            (2 * end - start.max(reset)).min(2 * next_end - end)
+        let reset = self.customer.model.terms_at(time).newest_account();
+        let kept = |(window, owner)| {
+            let (start, end) = self.customer.model.window(window, owner, time);
+            let next_end = self.customer.model.window(window, owner, end).1;
+            (2 * end - start.max(reset).min(end)).min(2 * next_end - end)
         };
-        let windows = [Window::Day, Window::Period]
-            .into_iter()
-            .filter(|it| self.setup.has(*it));
+        let windows = self.windows().filter(|it| !self.setup.keeps_counts(it.0));
         windows.map(kept).fold(time + 34 * DAY, Time::min)
     }
 
@@ -206,8 +245,10 @@ impl Player {
     }
 
     /// Suspends all processes until a time, or a little longer if a period closes then.
-    pub(super) fn sleep_until(&mut self, time: Time) {
-        let time = self.closing_near(time).map_or(time, |it| it + 2 * MINUTE);
+    pub(super) fn sleep_until(&mut self, mut time: Time) {
+        while let Some(closing) = self.closing_near(time) {
+            time = closing + 2 * MINUTE;
+        }
         let since = self.outage.as_ref().map(|it| it.since);
         if since.is_some_and(|it| time > self.counts_kept_until(it).min(it + OUTAGE_MAX)) {
             self.reconnect();
@@ -223,7 +264,7 @@ impl Player {
     }
 
     pub(super) fn is_old(&self) -> bool {
-        self.now() > self.model.created(0) + AGE_MAX
+        self.now() > self.began + AGE_MAX
     }
 
     pub(super) fn skip_time(&mut self) {
@@ -252,7 +293,8 @@ impl Player {
             let edge = self.connected_edge();
             self.check(edge);
             let last = boundary - CLOCK_ERROR_MS - self.rng.below(300);
-            if self.healthy_at() < last && self.boundary_after(self.now()) == boundary {
+            let is_sharp = !self.is_blurred(self.now(), boundary - 1);
+            if is_sharp && self.healthy_at() < last && self.boundary_after(self.now()) == boundary {
                 self.run_until(last);
                 self.check_at_once(edge);
                 self.check(edge);

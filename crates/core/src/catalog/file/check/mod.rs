@@ -120,7 +120,8 @@ impl CatalogFile {
             let path = format!("license[{at}]");
             let item = check.license(&path, license);
             let schedule = check.schedule(&path, license, item.as_ref());
-            items.extend(item.into_iter().chain(schedule));
+            let of_period = check.period_items(&path, license, item.as_ref());
+            items.extend(item.into_iter().chain(schedule).chain(of_period));
         }
         let mut keys = Vec::new();
         for (at, entry) in self.key.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! Validates the scheduled change of a license.
+//! Validates what a license's entry says about the beginning and the end of its period, and its
+//! scheduled change.
 
 use super::Check;
 use super::value::shown;
@@ -12,7 +13,31 @@ use crate::protocol::admin::Item;
 use crate::protocol::item::ItemView;
 use crate::protocol::resources::ResourceItem;
 
+/// True if a field names the end of the running billing period.
+pub(super) fn is_period_end(field: &Field) -> bool {
+    matches!(field, Field::Text(text) if text == PERIOD_END)
+}
+
 impl Check {
+    /// The items that accompany that of a license, if its entry begins a period or expires with one.
+    pub(super) fn period_items(
+        &mut self,
+        path: &str,
+        entry: &LicenseEntry,
+        license: Option<&Item>,
+    ) -> Vec<Item> {
+        let begins = self.flag(format!("{path}.new_period"), entry.new_period.as_ref());
+        let Some(ItemView::License(license)) = license.map(Item::view) else {
+            return Vec::new();
+        };
+        let ends = entry.expires.as_ref().is_some_and(is_period_end);
+        let items = [
+            begins.then(|| ResourceItem::NewPeriod(license.id.clone())),
+            ends.then(|| ResourceItem::ExpireAtPeriodEnd(license.id.clone())),
+        ];
+        items.into_iter().flatten().map(Item::from).collect()
+    }
+
     /// The item that accompanies that of a license, if its entry has `scheduled`.
     pub(super) fn schedule(
         &mut self,
@@ -57,7 +82,7 @@ impl Check {
     }
 
     fn scheduled_time(&mut self, path: String, field: Option<&Field>) -> Option<LedgerTime> {
-        if matches!(field, Some(Field::Text(text)) if text == PERIOD_END) {
+        if field.is_some_and(is_period_end) {
             return None;
         }
         let time = Self::default().time(String::new(), field);

@@ -1,5 +1,6 @@
 //! Validates the further terms of licenses and the restrictions of keys.
 
+use super::schedule::is_period_end;
 use super::value::duration_ms;
 use super::{Check, FileKey};
 use crate::base::time::LedgerTime;
@@ -64,8 +65,14 @@ impl Check {
 
     pub(super) fn license_terms(&mut self, path: &str, license: &LicenseEntry) -> LicenseTerms {
         let grace = license.past_due_grace.as_ref();
+        let expires = license.expires.as_ref().filter(|it| !is_period_end(it));
+        let anchor = self.time(
+            format!("{path}.billing_anchor"),
+            license.billing_anchor.as_ref(),
+        );
         let mut terms = LicenseTerms {
-            expires: self.time(format!("{path}.expires"), license.expires.as_ref()),
+            expires: self.time(format!("{path}.expires"), expires),
+            billing_anchor: anchor.map(LedgerTime::whole_second),
             past_due_grace_ms: grace
                 .and_then(|it| self.duration_ms(format!("{path}.past_due_grace"), it)),
             seats: self.seat_count(path, license.seats.as_ref()),

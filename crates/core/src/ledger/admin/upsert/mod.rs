@@ -48,7 +48,8 @@ pub(super) fn apply(ledger: &mut AdminLayer, command: &AdminCommand, items: &[It
         }
     };
     let windows_may_change = ledger.follows(Rule::CalendarChanges) && !ledger.has_usage();
-    match validate::validate(catalog, items, ledger.time(), windows_may_change) {
+    let checked = validate::validate(catalog, items, ledger.time(), windows_may_change);
+    match checked.and_then(|()| validate::validate_periods(ledger, items)) {
         Ok(()) => {
             let items = ledger.with_zone_history(items);
             let reply = write::write(ledger, command, &items, ledger.time());

@@ -3,6 +3,7 @@
 mod credentials;
 mod routes;
 mod schedule;
+mod subscription;
 
 use super::{key_view, next_revision, switches, with_field};
 use crate::base::ids::Revision;
@@ -19,7 +20,7 @@ use crate::model::catalog::{
 };
 use crate::model::labels::{LabelOwner, Labels};
 use crate::model::schedule::ScheduledChange;
-use crate::model::terms::{LicenseTerms, Meter, PlanTerms};
+use crate::model::terms::{Meter, PlanTerms};
 use crate::protocol::admin::{AdminCommand, AdminReply, Item};
 use crate::protocol::audit::Action;
 use crate::protocol::item::{ItemView, KeyView, LicenseView, PlanView};
@@ -28,6 +29,7 @@ use crate::protocol::rules::Rule;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use subscription::StoredTerms;
 
 pub(super) fn write(
     ledger: &mut AdminLayer,
@@ -36,7 +38,8 @@ pub(super) fn write(
     time: LedgerTime,
 ) -> AdminReply {
     let revision = next_revision(ledger);
-    let concerned = ledger.keep_calendars(items);
+    let intents = subscription::Intents::of(items);
+    let concerned = ledger.keep_calendars(items, &intents.restarted);
     let mut writer = CatalogWriter {
         ledger,
         command,
@@ -52,6 +55,7 @@ pub(super) fn write(
         routes: None,
         labels: BTreeMap::new(),
         schedules: BTreeMap::new(),
+        intents,
     };
     // Owners first: whatever the order of the file, each record finds what it names.
     let mut views: Vec<_> = items.iter().map(Item::view).collect();
@@ -59,12 +63,13 @@ pub(super) fn write(
     for item in views {
         writer.write(item);
     }
-    for (customer, created) in concerned {
-        if writer.changed > 0 && writer.ledger.update_calendars(&customer, &created) {
+    for (customer, licenses) in concerned {
+        if writer.changed > 0 && writer.ledger.update_calendars(&customer, &licenses) {
             writer.moved.insert(customer.clone());
             writer.customers.insert(customer);
         }
     }
+    writer.expire_at_period_ends();
     writer.finish()
 }
 
@@ -109,6 +114,7 @@ struct CatalogWriter<'a> {
     labels: BTreeMap<&'a LabelOwner, &'a LabelChange>,
     /// The scheduled changes that it states or cancels, by license.
     schedules: BTreeMap<&'a Name, Option<&'a ScheduledChange>>,
+    intents: subscription::Intents<'a>,
 }
 
 impl<'a> CatalogWriter<'a> {
@@ -191,6 +197,7 @@ impl<'a> CatalogWriter<'a> {
                         },
                     ),
                 };
+                let terms = self.terms_to_store(old.as_ref(), &license, terms);
                 self.license(old.as_ref(), license, terms);
             }
             ItemView::Key(key) => self.key(key),
@@ -201,7 +208,11 @@ impl<'a> CatalogWriter<'a> {
             ItemView::Resource(ResourceItem::Schedule { license, change }) => {
                 self.schedules.insert(license, change.as_ref());
             }
-            ItemView::Resource(ResourceItem::Guard(_)) => {}
+            ItemView::Resource(
+                ResourceItem::Guard(_)
+                | ResourceItem::NewPeriod(_)
+                | ResourceItem::ExpireAtPeriodEnd(_),
+            ) => {}
         }
     }
 
@@ -305,34 +316,44 @@ impl<'a> CatalogWriter<'a> {
 
     /// What a license takes over from the one it was; its customer's windows switch with it.
     fn succeed(&mut self, old: &License, new: License) -> License {
-        if !switches(old, &new.plan, new.version) {
-            return License {
-                on_switch: old.on_switch,
-                former_plans: old.former_plans.clone(),
-                switched: old.switched.clone(),
-                ..new
-            };
+        let (is_switch, restarts) = (
+            switches(old, &new.plan, new.version),
+            self.intents.restarted.contains(&new.id),
+        );
+        let mut new = License {
+            former_plans: old.former_plans.clone(),
+            switched: old.switched.clone(),
+            ..new
+        };
+        if is_switch {
+            self.record_plan_change(old, &new);
+            new.former_plans = former_plans(old, (&new.plan, new.version), self.time);
+        } else {
+            new.on_switch = old.on_switch;
         }
-        self.record_plan_change(old, &new);
-        let (catalog, time) = (&self.ledger.catalog, self.time);
-        let (switched, of_customer) = catalog.switched(old, &new, &self.plans, time);
+        if !is_switch && !restarts {
+            return new;
+        }
+        let catalog = &self.ledger.catalog;
+        let (switched, of_customer) = catalog.switched(old, &new, &self.plans, self.time, restarts);
         if let Some(customer) = catalog.customer(new.customer.as_str()).cloned() {
             self.customer(Customer {
                 switched: of_customer,
                 ..customer
             });
         }
-        License {
-            former_plans: former_plans(old, (&new.plan, new.version), time),
-            switched,
-            ..new
-        }
+        License { switched, ..new }
     }
 
-    fn license(&mut self, old: Option<&License>, license: License, terms: &LicenseTerms) {
+    fn license(&mut self, old: Option<&License>, license: License, stored: StoredTerms) {
+        let StoredTerms { terms, outgrown } = stored;
         let old_record = self.ledger.catalog.license_record(license.id.as_str());
         let scheduled = self.schedule_of(&license.id);
-        if old == Some(&license) && old_record.terms == *terms && old_record.scheduled == scheduled
+        let restarts = self.intents.restarted.remove(&license.id);
+        if old == Some(&license)
+            && old_record.terms == terms
+            && old_record.scheduled == scheduled
+            && !restarts
         {
             return;
         }
@@ -342,7 +363,8 @@ impl<'a> CatalogWriter<'a> {
         let stops_now = was_in_use && self.ledger.follows(Rule::CatalogHistory);
         let stopped_at = stops_now.then_some(now).or(old_record.stopped_at);
         let record = LicenseRecord {
-            terms: terms.clone(),
+            terms,
+            outgrown,
             past_due_since: is_past_due.then(|| old_record.past_due_since.unwrap_or(now)),
             ended_through: None,
             scheduled,
@@ -357,9 +379,10 @@ impl<'a> CatalogWriter<'a> {
             let index = self.ledger.index();
             self.ledger.created.licenses.note(&license.id, index);
         }
+        let after = license_view(&license, &record);
         self.append_audit_entry(
             before,
-            Some(license_view(&license, &record)),
+            Some(with_field(after, "new_period", &restarts)),
             format!("license/{}", license.id),
         );
         self.customers.insert(license.customer.clone());

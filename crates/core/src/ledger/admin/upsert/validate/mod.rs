@@ -7,11 +7,13 @@ mod credentials;
 mod licenses;
 mod limiter;
 mod models;
+mod periods;
 mod plans;
 mod routes;
 mod schedule;
 
 pub(in crate::ledger::admin) use licenses::validate_new_key;
+pub(super) use periods::validate_periods;
 
 use super::{CUSTOMERS_MAX, KEYS_MAX, LICENSES_MAX, PLAN_VERSIONS_MAX, switches};
 use crate::base::time::LedgerTime;
