@@ -165,6 +165,8 @@ async def _reserve(client: Client, request: HttpRequest, own: ReserveFields) -> 
     try:
         decision = await client.reserve(**fields)
     except EdgeError as error:
+        if error.problem.get("type") == "/problems/shutting-down":
+            raise EdgeUnreachable("The edge is shutting down.") from None
         return _relayed(error.response)
     if "allowed" not in decision:
         raise EdgeUnreachable("The answer is not a decision. Check that the URL is an edge's.")

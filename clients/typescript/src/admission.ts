@@ -277,8 +277,9 @@ async function reserved(client: Client, request: HttpRequest, own: ReserveFields
       ...own,
     });
   } catch (error) {
-    if (error instanceof EdgeError) return relayed(error.reply);
-    throw error;
+    if (!(error instanceof EdgeError)) throw error;
+    if (error.problem.type !== '/problems/shutting-down') return relayed(error.reply);
+    throw new EdgeUnreachable('The edge is shutting down.');
   }
   if (typeof decision.allowed !== 'boolean') {
     throw new EdgeUnreachable("The answer is not a decision. Check that the URL is an edge's.");

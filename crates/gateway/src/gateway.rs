@@ -14,6 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tollgate_edge::Edge;
 use tollgate_http::{Listener, ListenerLimits};
 
@@ -156,14 +157,19 @@ impl Gateway {
     /// The health checks fail first. After `drain_delay` the ports close, and running requests get
     /// `drain_timeout` to finish. Without a `drain_delay`, the proxy serves new connections until they
     /// have finished. Close the edge afterwards, so that their usage is reported.
+    ///
+    /// Open reservations get the same time to be settled at another edge. Without a `drain_delay` there may
+    /// be no other edge, so the HTTP API stays open for them, and refuses new ones.
     pub async fn serve(self, stop: impl Future<Output = ()>) {
         let (close, closing) = watch::channel(());
-        let (state, delay) = (self.state.clone(), self.drain_delay);
+        let (state, delay, timeout) = (self.state.clone(), self.drain_delay, self.drain_timeout);
         let drain = async move {
             stop.await;
             state.start_draining();
             tokio::time::sleep(delay).await;
             drop(close);
+            let deadline = Instant::now() + timeout;
+            state.settlements.drain_reservations(deadline).await;
         };
         let flushed = self.flush_decision_log();
         tokio::join!(drain, self.listen(closing));
@@ -195,11 +201,17 @@ impl Gateway {
         let proxy_closed = closed();
         // Envoy and the middlewares still have to say how their running requests end.
         let (state, drain_timeout) = (self.state.clone(), self.drain_timeout);
+        // A load balancer has had time to turn to other edges, which pass settlements on.
+        let is_balanced = !self.drain_delay.is_zero();
         let settled = move || {
             let (state, closed) = (state.clone(), closed());
             async move {
                 closed.await;
-                state.settlements.await_all(drain_timeout).await;
+                let deadline = Instant::now() + drain_timeout;
+                if !is_balanced {
+                    state.settlements.drain_reservations(deadline).await;
+                }
+                state.settlements.await_tickets(deadline).await;
             }
         };
         #[cfg(feature = "envoy")]

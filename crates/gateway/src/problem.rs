@@ -111,6 +111,21 @@ pub(crate) fn reservation_unreachable() -> Problem {
     try_again(kind, "Reservation unreachable", detail.to_owned())
 }
 
+/// A 503 for a new reservation at an edge that only waits for its open ones. It closes the connection,
+/// so that a repeat can reach another edge.
+pub(crate) fn shutting_down() -> Problem {
+    let detail = "This edge is shutting down and makes no new reservations. Nothing was counted. \
+        Retry soon, or use another edge.";
+    let mut problem = try_again(
+        "/problems/shutting-down",
+        "Shutting down",
+        detail.to_owned(),
+    );
+    let close = HeaderValue::from_static("close");
+    problem.headers_mut().insert(header::CONNECTION, close);
+    problem
+}
+
 /// A 503 for a report that the cluster has not confirmed.
 pub(crate) fn report_unconfirmed() -> Problem {
     let detail = "The cluster did not confirm this report in time, so it may or may not be counted. \

@@ -16,7 +16,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tollgate_core::base::ids::{SessionId, Units};
 use tollgate_core::base::time::Mono;
-use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::account::{AccountId, Environment, Name};
 use tollgate_core::model::tariff::Denied;
 
 /// The most open reservations at one edge. Further ones are refused as `unavailable`. Checks that
@@ -314,6 +314,28 @@ impl Reservations {
         self.table().open.len()
     }
 
+    /// True if an application has yet to settle or release a reservation.
+    pub(crate) fn awaits_application(&self) -> bool {
+        self.table().open.keys().any(|id| !id.number.is_in_flight)
+    }
+
+    /// The live units that would be billed if every reservation expired now, by license and meter.
+    pub(crate) fn billed_on_expiry(&self) -> BTreeMap<(Name, Name), Units> {
+        let mut sums = BTreeMap::<_, Units>::new();
+        for open in self.table().open.values() {
+            let (priced, caller) = (&open.held.priced, &open.held.priced.principal.caller);
+            if open.refund_on_expiry || caller.environment != Environment::Live {
+                continue;
+            }
+            for (meter, units) in priced.named(&priced.full) {
+                let sum = sums.entry((caller.license.clone(), meter)).or_default();
+                *sum = sum.saturating_add(units);
+            }
+        }
+        sums.retain(|_, units| *units > 0);
+        sums
+    }
+
     /// True if one more reservation of this customer may be added.
     pub(crate) fn has_room(&self, customer: &Name) -> bool {
         self.table().has_room(customer)
@@ -565,6 +587,25 @@ mod tests {
         assert_eq!(used(&reservations), [4]);
         assert_eq!(reservations.settle(id, Some(0)), Err(SettleError::Unknown));
         assert_eq!(reservations.count(), 0);
+    }
+
+    #[test]
+    fn a_shutdown_knows_what_it_waits_for_and_what_it_would_bill() {
+        let (reservations, _, id) = reserved();
+        let principal = principal(&info("k1", &[])).0;
+        let refunded = ReservationOwner::Application(ReserveOptions {
+            refund_on_expiry: true,
+            ..ReserveOptions::default()
+        });
+        let refunded = reservations.add(Mono(0), 0, refunded, hold(&principal, 100));
+        reservations.add(Mono(0), 0, ReservationOwner::InFlight, hold(&principal, 1));
+        assert_eq!(reservations.billed_on_expiry().values().sum::<Units>(), 5);
+        for id in [id, refunded] {
+            assert!(reservations.awaits_application());
+            reservations.settle(id, Some(0)).unwrap();
+        }
+        // The listener of a request in flight waits for it.
+        assert!(!reservations.awaits_application());
     }
 
     #[test]

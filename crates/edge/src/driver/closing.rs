@@ -4,6 +4,9 @@
 //! back. Open reservations count in full. Usage is collected for the last time. Units and shares are
 //! returned, reports are acknowledged, and the session is closed. If the deadline expires first, the
 //! result says what was left.
+//!
+//! Nothing here waits for reservations. The gateway does that before it closes its edge, while calls
+//! about them can still arrive and lease units.
 
 use super::Output;
 use super::journal::JournalEntry;
@@ -12,6 +15,7 @@ use super::reports::{Reports, SessionLoss};
 use super::session::OwnSession;
 use crate::api::status::Left;
 use crate::cache::counts::{Counts, Quiet};
+use crate::cache::reservations::Reservations;
 use futures_channel::oneshot;
 use tollgate_core::base::ids::NodeId;
 use tollgate_core::base::time::Mono;
@@ -21,6 +25,32 @@ use tollgate_core::quota::reporter::Reporter;
 
 /// An unanswered request to close the session is sent to another node after this time.
 const CLOSE_AGAIN_MS: u64 = 500;
+
+/// The most warnings about reservations that were ended early.
+const WARNINGS_MAX: usize = 1000;
+
+/// Ends all open reservations as if they had expired, and logs what that bills to each license.
+///
+/// Their work may have been done, so giving their units back could exceed a quota.
+pub(super) fn end_reservations(reservations: &Reservations) {
+    let billed = reservations.billed_on_expiry();
+    for ((license, meter), units) in billed.iter().take(WARNINGS_MAX) {
+        tracing::warn!(
+            %license,
+            %meter,
+            units,
+            "reservations were still open and count in full. Correct the statement if the work cost less"
+        );
+    }
+    if billed.len() > WARNINGS_MAX {
+        let left_out = billed.len() - WARNINGS_MAX;
+        tracing::warn!(
+            left_out,
+            "further warnings about open reservations are left out"
+        );
+    }
+    reservations.expire(Mono(u64::MAX));
+}
 
 /// A step of the shutdown that concerns other parts of the driver.
 pub(super) enum ClosingStep {

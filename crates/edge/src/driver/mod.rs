@@ -613,7 +613,7 @@ impl Driver {
 
     /// Ends all reservations and collects all usage, once no check can add to it.
     fn collect_last_usage(&mut self, now: Mono) {
-        self.cache.reservations.expire(Mono(u64::MAX));
+        closing::end_reservations(&self.cache.reservations);
         self.with_passes(now, |passes, sources| passes.collect_all(sources));
     }
 

@@ -3,6 +3,7 @@
 //! These methods serve the adapters in `tollgate-gateway`, and are no part of the supported API.
 
 use super::Edge;
+use crate::api::status::SessionState;
 use crate::cache::reservations::ReservationId;
 use crate::cache::settling::TicketHandler;
 use crate::driver::{ClusterCall, DriverRequest, Question};
@@ -54,6 +55,17 @@ impl Edge {
         let (answer, awaited) = self.cache.end_action(self.clock.now(), &call);
         self.tell_released(awaited);
         Some(answer)
+    }
+
+    /// True if an application has yet to end a reservation, and this edge could still bill its real cost.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_settlements(&self) -> bool {
+        self.cache.reservations.awaits_application()
+            && !matches!(
+                self.status().session,
+                SessionState::Failed(_) | SessionState::Closed
+            )
     }
 
     /// The session by which other edges reach this one, once it is open.

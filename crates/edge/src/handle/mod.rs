@@ -313,6 +313,8 @@ impl Edge {
     /// Shuts down gracefully: stops answering checks, returns all units, reports all usage and
     /// closes the session. It gives up after `deadline`.
     ///
+    /// Reservations that are still open end as if they had expired, so settle them first.
+    ///
     /// Returns what it could not finish. By then the connections are closed and the journal is
     /// unlocked.
     pub async fn close(&self, deadline: Duration) -> Left {

@@ -134,6 +134,8 @@ pub(crate) async fn reserve<E: Checks>(
 ) -> Result<Response, Problem> {
     let bytes = body::read(&state, &headers, body).await?;
     let body: ReserveBody<'_> = body::parse(&bytes)?;
+    let reserving = state.settlements.begin_reserving();
+    let _reserving = reserving.ok_or_else(problem::shutting_down)?;
     let asked = body.request(&state, &headers, Purpose::Admit).await?;
     let request = asked.routed(&state.edge)?;
     let mut options = ReserveOptions::default();

@@ -2,6 +2,8 @@
 //!
 //! The answer to the check has a ticket. When the response has ended, the ticket comes back with what was
 //! seen of it. If it comes to another edge, that one passes it on through the nodes.
+//!
+//! An edge that shuts down also waits here for these tickets, and for the reservations of applications.
 
 mod tickets;
 
@@ -10,7 +12,8 @@ use crate::rare_warning::RareWarning;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 use tickets::Tickets;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{RwLock, RwLockReadGuard};
+use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_edge::Edge;
 
 /// How often old requests are expired, and how often a stopping edge looks for unsettled ones.
@@ -23,6 +26,9 @@ pub(crate) struct Settlements {
     edge: Option<Edge>,
     tickets: Tickets,
     started: Once,
+    /// False once the shutdown waits for reservations. A call that makes one holds the lock for reading,
+    /// so that the wait cannot miss it.
+    takes_reservations: RwLock<bool>,
 }
 
 /// The value of one of the entries that describe a request's end, or an empty string.
@@ -46,6 +52,7 @@ impl Settlements {
             edge: edge.cloned(),
             tickets: Tickets::default(),
             started: Once::new(),
+            takes_reservations: RwLock::new(true),
         })
     }
 
@@ -74,9 +81,25 @@ impl Settlements {
         });
     }
 
-    /// Waits until no request is left to settle, for at most `patience`.
-    pub(crate) async fn await_all(&self, patience: Duration) {
-        let deadline = Instant::now() + patience;
+    /// Returns a guard to hold while a reservation is made, or `None` if the edge takes no more of them.
+    pub(crate) fn begin_reserving(&self) -> Option<RwLockReadGuard<'_, bool>> {
+        let takes = self.takes_reservations.try_read().ok()?;
+        (*takes).then_some(takes)
+    }
+
+    /// Refuses new reservations, and waits until applications have ended the open ones, or until `deadline`.
+    pub(crate) async fn drain_reservations(&self, deadline: Instant) {
+        if let Ok(mut takes) = timeout_at(deadline, self.takes_reservations.write()).await {
+            *takes = false;
+        }
+        let is_open = || self.edge.as_ref().is_some_and(Edge::awaits_settlements);
+        while is_open() && Instant::now() < deadline {
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Waits until no ticket is left to settle, or until `deadline`.
+    pub(crate) async fn await_tickets(&self, deadline: Instant) {
         while !self.tickets.is_settled() && Instant::now() < deadline {
             sleep(LOOK_INTERVAL).await;
         }

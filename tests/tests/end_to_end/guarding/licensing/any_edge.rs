@@ -77,7 +77,7 @@ fn every_call_about_a_reservation_works_at_the_other_edge() {
 #[test]
 fn a_call_may_be_repeated_while_the_edge_of_its_reservation_does_not_answer() {
     let mut setup = start();
-    setup.start_edge("", "");
+    setup.start_edge("drain_timeout = \"200ms\"", "");
     let (key, other) = (setup.key("chat").1, setup.second_http);
     let [first, second] = [(); 2].map(|()| reserve(setup.http, &key));
     let home = setup.edge.take().unwrap();
@@ -92,7 +92,7 @@ fn a_call_may_be_repeated_while_the_edge_of_its_reservation_does_not_answer() {
     let (status, answer) = answered(|| send(other, "settle", &tokens(&first, 10)));
     assert!([200, 404].contains(&status), "{answer}");
 
-    // The shutdown counts the second reservation in full, so there is nothing to repeat.
+    // The second reservation outlasts the shutdown and counts in full, so there is nothing to repeat.
     home.stop();
     assert_eq!(
         answered(|| send(other, "settle", &tokens(&second, 10))).0,

@@ -7,6 +7,7 @@
 
 mod any_edge;
 mod api;
+mod deployments;
 mod hang_ups;
 mod identity;
 mod limits;
