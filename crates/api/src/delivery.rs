@@ -326,4 +326,7 @@ pub struct DestinationChanged {
     /// A signing secret that this request generated. It is shown only once, so a repeated request
     /// does not get it.
     pub secret: Option<DeliverySecret>,
+    /// The ways in which the settings of a new sink can lead to wrong invoices.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

@@ -5,7 +5,7 @@ use super::history::AsOf;
 use super::{Catalog, limit_of};
 use crate::base::time::LedgerTime;
 use crate::model::account::{AccountId, Name, Per, Subject};
-use crate::model::catalog::{Allowance, License, Limit, Overage};
+use crate::model::catalog::{Allowance, License, Limit, Overage, Plan};
 use crate::model::window::Window;
 use std::collections::BTreeSet;
 
@@ -68,15 +68,21 @@ impl Catalog {
     #[must_use]
     pub fn bills_overage(&self, license: &Name, meter: &Name, time: LedgerTime) -> bool {
         let state = self.subscription(license, AsOf::time(time.max(self.created_at(license))));
-        let Some(plan) = state.and_then(|it| self.plan(&it.plan, it.version)) else {
-            return false;
-        };
+        let plan = state.and_then(|it| self.plan(&it.plan, it.version));
+        plan.is_some_and(|plan| self.meters_with_billed_overage(plan).any(|it| it == meter))
+    }
+
+    /// The meters on which a plan bills the units beyond a quota.
+    pub fn meters_with_billed_overage<'a>(
+        &'a self,
+        plan: &'a Plan,
+    ) -> impl Iterator<Item = &'a Name> {
         let terms = &self.plan_terms(plan).limits;
-        plan.limits.iter().any(|limit| {
-            limit.meter == *meter
-                && matches!(limit.allowance, Allowance::Quota(it) if it.overage == Overage::Bill)
+        let billing = plan.limits.iter().filter(move |limit| {
+            matches!(limit.allowance, Allowance::Quota(it) if it.overage == Overage::Bill)
                 && !terms.get(&limit.name).is_some_and(|it| it.shadow)
-        })
+        });
+        billing.map(|limit| &limit.meter)
     }
 
     /// The routes to which a limit of a plan is restricted, or `None` if it applies to all.

@@ -129,6 +129,13 @@ impl Settings {
         }
     }
 
+    /// True if a sink receives the usage of this meter.
+    #[must_use]
+    pub fn takes_meter(&self, meter: &Name) -> bool {
+        let meters = self.meters.as_ref();
+        meters.is_none_or(|it| it.is_empty() || it.contains(meter))
+    }
+
     /// True if sending is stopped.
     #[must_use]
     pub fn is_paused(&self) -> bool {

@@ -1,6 +1,6 @@
 //! [`SinkEntry`]: what sinks need to know of a usage record or an amendment.
 
-use crate::billing::views;
+use crate::billing::{ArchiveError, ArchiveReader, views};
 use serde_json::{Value, json};
 use tollgate_api::usage::{ADJUSTMENT_EVENT_TYPE, UsageRecord};
 use tollgate_core::base::time::LedgerTime;
@@ -87,6 +87,34 @@ impl SinkEntry {
             }
             ArchiveEntry::Statement { .. } | ArchiveEntry::Lines(_) => None,
         }
+    }
+
+    /// If this is a refund, looks up what its statement has by now. Usage since the refund may have made
+    /// room for it on the invoice.
+    pub(super) async fn update_refund(
+        &mut self,
+        archive: ArchiveReader<'_>,
+    ) -> Result<(), ArchiveError> {
+        let refund = match &mut self.source {
+            EntrySource::Amendment(it) if it.is_refund() => it,
+            _ => return Ok(()),
+        };
+        let (license, start) = (&refund.license, refund.statement.start);
+        let (draft, newest) = {
+            let ledger = archive.ledger.read();
+            let open = ledger.open_periods(license).find(|it| it.start == start);
+            let draft = open.and_then(|period| ledger.draft(license, period));
+            (draft, ledger.newest_statement(license))
+        };
+        // Stripe's invoice can stay open for days after the statement has closed.
+        let statement = match draft {
+            Some(draft) => Some(draft),
+            None => archive.statement(newest).await?,
+        };
+        if let Some(statement) = statement.filter(|it| it.period.start == start) {
+            refund.before = Some(refund.refundable(&statement.lines));
+        }
+        Ok(())
     }
 
     /// The units that a sink receives. They are 0 if the entry is not meant for it.

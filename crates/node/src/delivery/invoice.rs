@@ -52,6 +52,10 @@ pub(super) struct InvoiceLine {
 /// which is the local midnight of summer, so it renews early in winter.
 fn renewal(ledger: &Ledger, license: &Name, period: &BillingPeriod) -> LedgerTime {
     let end = period.end;
+    // Periods with a billing anchor are in UTC. If later ones end at another time of day, the anchor has moved.
+    if &*period.time_zone == "UTC" {
+        return end;
+    }
     let year = (1..6).filter_map(|step| ledger.period_at(license, end.plus_ms(step * 61 * DAY_MS)));
     let year = year.filter(|later| later.time_zone == period.time_zone);
     let shifts = year.map(|later| (end.0 % DAY_MS + DAY_MS - later.end.0 % DAY_MS) % DAY_MS);
@@ -89,7 +93,11 @@ impl Invoice {
             EntrySource::Usage(it) => {
                 ledger.period_named(license, &Name::new(it.statement.as_ref()?).ok()?)?
             }
-            EntrySource::Amendment(it) => it.statement.clone(),
+            // The period may have been ended early since the amendment was made.
+            EntrySource::Amendment(it) => ledger
+                .period_at(license, it.statement.start)
+                .filter(|period| period.name == it.statement.name)
+                .unwrap_or_else(|| it.statement.clone()),
         };
         let end = renewal(ledger, license, &period);
         let record = catalog.license_record(license.as_str());
@@ -144,7 +152,8 @@ impl Invoice {
             };
         if units < 0 && !can_take_off {
             return Err(
-                "no open invoice has that many units to take off, so issue a credit note in Stripe",
+                "no open invoice has that many units to take off. Retry when this period's invoice has \
+                them, or issue a credit note in Stripe",
             );
         }
         if units > 0 && is_late && self.is_last {
@@ -237,6 +246,27 @@ pub(super) mod tests {
             [723, 104, 723]
         );
         assert_eq!(hour(3, None), 720 + 35 * 24);
+    }
+
+    #[test]
+    fn a_record_is_dated_within_a_period_that_begins_and_ends_inside_an_hour() {
+        let invoice = Invoice {
+            start: LedgerTime(HOUR_MS + 2_227_000),
+            end: LedgerTime(720 * HOUR_MS + 2_227_000),
+            is_tiered: false,
+            ..TIERED
+        };
+        let (last_hour, now) = (LedgerTime(720 * HOUR_MS), LedgerTime(721 * HOUR_MS));
+        for (changes, expected) in [
+            (json!({ "time": HOUR_MS }), invoice.start),
+            (json!({ "time": last_hour }), last_hour),
+            (
+                json!({ "period": "earlier" }),
+                LedgerTime(invoice.end.0 - 1000),
+            ),
+        ] {
+            assert_eq!(invoice.line(&record(changes), now).unwrap().time, expected);
+        }
     }
 
     #[test]

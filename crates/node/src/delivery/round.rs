@@ -87,6 +87,28 @@ struct DeliveryBatch {
     through: u64,
 }
 
+impl DeliveryBatch {
+    /// Skips the records of customers without a Stripe id, when there is no room to set more of them aside.
+    /// Waiting for room would hold up the customers who pay.
+    fn skip_unmapped(&mut self, id: &DestinationId) {
+        let mut skipped = Vec::new();
+        for item in &mut self.items {
+            if matches!(&item.plan, ItemPlan::Reject(why) if stripe::is_unmapped(why)) {
+                item.plan = ItemPlan::Skip;
+                skipped.push(item.summary.as_str());
+            }
+        }
+        if !skipped.is_empty() {
+            tracing::warn!(
+                destination = %id,
+                records = skipped.join("; "),
+                "records of customers without a Stripe id are skipped, because {REJECTIONS_MAX} of them \
+                 are set aside already. Retry or discard those"
+            );
+        }
+    }
+}
+
 /// What became of the items that were to be sent.
 #[derive(Default)]
 struct SendResults {
@@ -188,7 +210,12 @@ impl<'a> DeliveryRound<'a> {
             }
             return Ok(batch);
         }
-        if self.progress.rejected >= REJECTIONS_MAX {
+        let unmapped = {
+            let ledger = self.state.ledger.read();
+            let rejections = ledger.rejections_after(self.id, 0);
+            (rejections.filter(|it| stripe::is_unmapped(&it.1.item.error))).count() as u64
+        };
+        if self.progress.rejected.saturating_sub(unmapped) >= REJECTIONS_MAX {
             return Err(format!(
                 "{REJECTIONS_MAX} items have been rejected. Retry or discard them to continue"
             ));
@@ -198,6 +225,9 @@ impl<'a> DeliveryRound<'a> {
             Format::Stripe | Format::StandardWebhooks => SINGLE_ITEMS_MAX,
         };
         let mut batch = self.read_after(self.progress.cursor, limit).await?;
+        if unmapped >= REJECTIONS_MAX {
+            batch.skip_unmapped(self.id);
+        }
         let is_rejected = |item: &&DeliveryItem| matches!(item.plan, ItemPlan::Reject(_));
         let mut rejected = batch.items.iter().filter(is_rejected);
         if let Some(last) = rejected.nth(REJECTED_PER_ROUND_MAX - 1).map(|it| it.number) {
@@ -215,12 +245,18 @@ impl<'a> DeliveryRound<'a> {
             let through = items.last().map_or(after, |item| item.number);
             return Ok(DeliveryBatch { items, through });
         }
-        let (records, through) = self
+        let unreadable = |error| format!("cannot read the archive: {error}");
+        let picked = self
             .state
             .archive()
-            .picked_after(after, limit, SinkEntry::new)
-            .await
-            .map_err(|error| format!("cannot read the archive: {error}"))?;
+            .picked_after(after, limit, SinkEntry::new);
+        let (mut records, through) = picked.await.map_err(unreadable)?;
+        if self.destination.format == Format::Stripe {
+            for (_, record) in &mut records {
+                let updated = record.update_refund(self.state.archive());
+                updated.await.map_err(unreadable)?;
+            }
+        }
         let (ledger, now) = (self.state.ledger.read(), clock::wall());
         if self.destination.format == Format::Stripe {
             for (number, record) in &records {

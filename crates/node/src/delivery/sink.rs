@@ -45,9 +45,7 @@ pub(super) fn item(
     now: LedgerTime,
 ) -> DeliveryItem {
     let (settings, send) = (&destination.settings, sent_units(destination));
-    let meters = settings.meters.as_ref();
-    let is_wanted = meters.is_none_or(|it| it.is_empty() || it.contains(&entry.meter));
-    let (plan, late) = if entry.units(send) == 0 || !is_wanted {
+    let (plan, late) = if entry.units(send) == 0 || !settings.takes_meter(&entry.meter) {
         (ItemPlan::Skip, None)
     } else if destination.format == Format::Stripe {
         let labels = ledger.catalog().customer_labels(&entry.customer);

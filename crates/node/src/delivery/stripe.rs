@@ -14,6 +14,9 @@ pub(super) const API_VERSION: &str = "2025-06-30.basil";
 /// The grace periods that an invoice can have. The shortest is Stripe's default.
 pub(crate) const INVOICE_GRACE_MS: RangeInclusive<u64> = HOUR_MS..=72 * HOUR_MS;
 const CUSTOMER_FIELD_DEFAULT: &str = "stripe_customer_id";
+/// The beginning of the reason for setting aside the record of a customer without a Stripe id. Stored
+/// rejections are recognized by it, so it must not change.
+const UNMAPPED: &str = "the customer's metadata has no";
 /// How long after a first attempt a repetition is safe. Stripe promises to recognize an identifier for
 /// 24 hours, and one hour is left for clocks that differ.
 const STRIPE_REPEAT_MS: u64 = 23 * HOUR_MS;
@@ -29,6 +32,11 @@ pub(crate) fn invoice_grace_ms(settings: &Settings) -> u64 {
 pub(crate) fn customer_field(settings: &Settings) -> &str {
     let field = settings.customer_field.as_deref();
     field.unwrap_or(CUSTOMER_FIELD_DEFAULT)
+}
+
+/// True if a record is set aside for this reason because its customer has no Stripe id.
+pub(super) fn is_unmapped(reason: &str) -> bool {
+    reason.starts_with(UNMAPPED)
 }
 
 /// The time of the backup, if this cluster was restored from one that contained the record's usage.
@@ -55,11 +63,16 @@ pub(super) fn meter_event(
     unconfirmed_since: Option<LedgerTime>,
     now: LedgerTime,
 ) -> Result<(ItemPlan, Option<String>), String> {
-    let stripe_id = stripe_id.filter(|id| !id.is_empty());
-    // A record that is not sent cannot be billed twice, so an earlier attempt does not matter.
-    if stripe_id.is_none() && settings.skip_unmapped == Some(true) {
-        return Ok((ItemPlan::Skip, None));
-    }
+    let Some(stripe_id) = stripe_id.filter(|id| !id.is_empty()) else {
+        // A record that is not sent cannot be billed twice, so an earlier attempt does not matter.
+        if settings.skip_unmapped == Some(true) {
+            return Ok((ItemPlan::Skip, None));
+        }
+        let doubt = unconfirmed_since.map_or_else(String::new, |since| {
+            format!(". Stripe may have accepted this record at {since}, so look there before you retry it")
+        });
+        return Err(format!("{UNMAPPED} `{}`{doubt}", customer_field(settings)));
+    };
     let invoice = invoice.ok_or("its period is no longer known, so invoice it separately")?;
     // Stripe does not promise to recognize an identifier under another event name.
     let bypasses_tiers = |at| invoice.line(entry, at).ok().map(|it| it.bypasses_tiers);
@@ -72,10 +85,6 @@ pub(super) fn meter_event(
              duplicate. Look in Stripe, then discard the record if it is there, or else retry it"
         ));
     }
-    let Some(stripe_id) = stripe_id else {
-        let field = customer_field(settings);
-        return Err(format!("the customer's metadata has no `{field}`"));
-    };
     let line = invoice.line(entry, now)?;
     let (meter, units) = (&entry.meter, line.units);
     if units == 0 {
@@ -139,7 +148,12 @@ mod tests {
         assert_eq!(plan(Some("cus_1"), Some(2), 24), form);
         assert!(plan(Some("cus_1"), Some(2), 25).contains("may have accepted"));
         assert!(plan(Some("cus_1"), Some(721), 722).contains("may have accepted"));
-        assert!(plan(None, None, 2).contains("`stripe_customer_id`"));
+        assert_eq!(
+            plan(None, None, 2),
+            "the customer's metadata has no `stripe_customer_id`"
+        );
+        let in_doubt = plan(None, Some(2), 25);
+        assert!(is_unmapped(&in_doubt) && in_doubt.contains("may have accepted"));
 
         // After a restore, every record that the backup had not delivered counts as attempted.
         let settings = Settings {

@@ -188,6 +188,7 @@ impl DeliveryRun {
         let done = change::send(&client, method, &path, change, &body).await?;
         let done: DestinationChanged = decode(&done)?;
         show(self.format, &done, |done| describe(done.changed))?;
+        done.warnings.iter().for_each(warn);
         Ok(done)
     }
 

@@ -1,6 +1,8 @@
 //! Compares the invoices of the Stripe mock with the statements, on three nodes and two edges. Time
 //! passes when the cluster restarts with its clocks further ahead.
 
+mod refunds;
+
 use super::company::Company;
 use super::receiver::{Receiver, Reply};
 use super::stripe::{Stripe, real_time};

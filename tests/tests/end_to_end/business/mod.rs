@@ -19,4 +19,5 @@ mod standalone;
 mod statements;
 mod story;
 mod stripe;
+mod stripe_setup;
 mod support;

@@ -87,6 +87,48 @@ pub struct BilledSoFar {
     pub added: Billable,
 }
 
+impl BilledSoFar {
+    /// Sums the lines of a statement, without the corrections that took units off after `refunds_until`.
+    fn of(lines: &[Line], meter: &Name, refunds_until: LedgerTime) -> Self {
+        let mut billed = Self::default();
+        for line in lines {
+            let (sum, units) = match line {
+                Line::Usage(it) if it.meter == *meter => (&mut billed.own, Billable::of_usage(it)),
+                Line::Correction(it) if it.meter == *meter && it.units >= 0 => {
+                    (&mut billed.added, Billable::of_correction(it))
+                }
+                Line::Correction(it) if it.meter == *meter && it.time <= refunds_until => {
+                    (&mut billed.own, Billable::of_correction(it))
+                }
+                _ => continue,
+            };
+            *sum = sum.combine(units, i64::saturating_add);
+        }
+        billed
+    }
+}
+
+impl Amendment {
+    /// True if this is a correction that takes units off.
+    #[must_use]
+    pub fn is_refund(&self) -> bool {
+        self.before.is_some() && (self.change.included < 0 || self.change.overage < 0)
+    }
+
+    /// What a refund can be taken from, given the present lines of the statement that bills it. Unlike
+    /// [`Amendment::before`], this includes what the statement has gained since.
+    ///
+    /// Refunds are served in their order. Each leaves room for all earlier ones, so together they never
+    /// take off more than the statement has, in whatever order they are sent.
+    #[must_use]
+    pub fn refundable(&self, lines: &[Line]) -> BilledSoFar {
+        let mut billed = BilledSoFar::of(lines, &self.meter, self.time);
+        // The lines contain this refund too.
+        billed.own = billed.own.combine(self.change, i64::saturating_sub);
+        billed
+    }
+}
+
 fn id_of(source: &impl Serialize) -> String {
     hex::encode(&sha256(b"tollgate-amendment-1\0", source)[..16])
 }
@@ -102,22 +144,8 @@ impl BillingLayer {
         let Some(draft) = self.draft(license, period) else {
             return;
         };
-        let (meter, mut before) = (&correction.meter, BilledSoFar::default());
-        for line in &draft.lines {
-            let (sum, units) = match line {
-                Line::Usage(it) if it.meter == *meter => (&mut before.own, Billable::of_usage(it)),
-                Line::Correction(it) if it.meter == *meter => {
-                    let sum = if it.units < 0 {
-                        &mut before.own
-                    } else {
-                        &mut before.added
-                    };
-                    (sum, Billable::of_correction(it))
-                }
-                _ => continue,
-            };
-            *sum = sum.combine(units, i64::saturating_add);
-        }
+        let meter = &correction.meter;
+        let before = BilledSoFar::of(&draft.lines, meter, LedgerTime::NEVER);
         self.archive_amendment(Amendment {
             id: id_of(&self.meta.audit_head),
             time: correction.time,
@@ -167,6 +195,66 @@ impl BillingLayer {
     fn archive_amendment(&mut self, amendment: Amendment) {
         if self.follows(Rule::Amendments) && amendment.change != Billable::default() {
             self.append_to_archive(vec![ArchiveEntry::Amendment(amendment)]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(text: &str) -> Name {
+        Name::new(text).unwrap()
+    }
+
+    fn correction(time: u64, units: i64) -> Correction {
+        Correction {
+            period: name("2027-01"),
+            meter: name("requests"),
+            part: Part::Overage,
+            units,
+            reason: "a test".into(),
+            by: name("admin"),
+            time: LedgerTime(time),
+        }
+    }
+
+    #[test]
+    fn a_refund_can_take_what_came_later_but_not_what_earlier_refunds_need() {
+        let usage = Parts {
+            units: 1000,
+            beyond: crate::ledger::accounts::division::Beyond {
+                overage: 600,
+                ..Default::default()
+            },
+        };
+        let corrections = [correction(1, -200), correction(2, -500), correction(3, 30)];
+        let mut lines = vec![Line::Usage(usage.of_meter(&name("requests")))];
+        lines.push(Line::Usage(usage.of_meter(&name("tokens"))));
+        lines.extend(corrections.iter().cloned().map(Line::Correction));
+        for (correction, own) in corrections.iter().zip([600, 400]) {
+            let refund = Amendment {
+                id: String::new(),
+                time: correction.time,
+                customer: name("acme"),
+                license: name("acme"),
+                meter: name("requests"),
+                period: name("2027-01"),
+                statement: BillingPeriod {
+                    name: name("2027-02"),
+                    start: LedgerTime(0),
+                    end: LedgerTime(10),
+                    time_zone: "UTC".into(),
+                },
+                change: Billable::of_correction(correction),
+                before: Some(BilledSoFar::default()),
+            };
+            assert!(refund.is_refund());
+            let expected = BilledSoFar {
+                own: Billable::new(400, own),
+                added: Billable::new(0, 30),
+            };
+            assert_eq!(refund.refundable(&lines), expected);
         }
     }
 }

@@ -199,6 +199,7 @@ fn changed(id: &DestinationId, reply: AdminReply) -> Result<Changed, Problem> {
         revision: revision.to_string(),
         changed,
         secret: None,
+        warnings: Vec::new(),
     };
     Ok((Extension(revision), Json(body)))
 }

@@ -79,10 +79,40 @@ async fn create(
         secret: token(&state, &id, request.secret)?,
         from_oldest: request.from == Some(SinkStart::Oldest),
     };
-    Ok((
-        StatusCode::CREATED,
-        change(&state, &about, &id, action).await?,
-    ))
+    let (revision, Json(mut created)) = change(&state, &about, &id, action).await?;
+    if request.format == SinkFormat::Stripe && request.send != Some(SinkUnits::Overage) {
+        // A plan may have been applied through another node a moment ago. The sink exists either way.
+        let _ = catch_up(&*state.consensus).await;
+        created.warnings = tier_warnings(&state.ledger.read(), &id);
+    }
+    Ok((StatusCode::CREATED, (revision, Json(created))))
+}
+
+/// The warnings about a Stripe sink that sends included units too.
+fn tier_warnings(ledger: &Ledger, id: &DestinationId) -> Vec<String> {
+    let Some((Destination { settings, .. }, _)) = ledger.destination(id) else {
+        return Vec::new();
+    };
+    let (catalog, sink, mut warnings) = (ledger.catalog(), &id.name, Vec::new());
+    let billing = catalog.plans().find_map(|plan| {
+        let mut meters = catalog.meters_with_billed_overage(plan);
+        Some((&plan.id, meters.find(|it| settings.takes_meter(it))?))
+    });
+    if let Some((plan, meter)) = billing {
+        warnings.push(format!(
+            "the plan {plan} bills overage on {meter}, and this sink also sends the included units. Stripe's \
+             price then needs a free tier, which bills the wrong amount after an upgrade within a period. \
+             Use a price for each unit, and run `tollgate sink update {sink} --send overage`"
+        ));
+    }
+    if settings.skip_unmapped != Some(true) {
+        warnings.push(format!(
+            "this sink sets aside every record of a customer without `{}` in its metadata. If some of your \
+             customers never pay, run `tollgate sink update {sink} --skip-unmapped`",
+            customer_field(settings)
+        ));
+    }
+    warnings
 }
 
 /// Change, pause or resume a sink

@@ -54,7 +54,8 @@ pub struct SinkSettings {
     #[arg(long, value_delimiter = ',')]
     pub meters: Option<Vec<String>>,
     /// Which units to send. `billable` is the included units and the overage, without credits and
-    /// grace. A new sink has `billable` for Stripe, and otherwise `all`.
+    /// grace. A new sink has `billable` for Stripe, and otherwise `all`. Choose `overage` for Stripe if
+    /// your plans bill overage.
     #[arg(long, value_parser = ["billable", "overage", "all"])]
     pub send: Option<String>,
     /// CloudEvents: the most events in one request, from 1 to 500. A new sink has 100.

@@ -21,6 +21,8 @@ use std::collections::BTreeMap;
 /// The most sinks, and also the most webhooks.
 pub const DESTINATIONS_MAX: usize = 32;
 /// The most rejections of one destination. The leader sends nothing new while there are so many.
+///
+/// A Stripe sink may have as many again for customers without a Stripe id, and skips further ones.
 pub const REJECTIONS_MAX: u64 = 10_000;
 
 const KIND_DESTINATION: u8 = 110;
