@@ -126,10 +126,17 @@ class Admin:
         return cast(api.License, await self._change("PATCH", f"/licenses/{_segment(license)}", body, change))
 
     async def add_credits(
-        self, license: str, meter: str, units: int, *, expires: str | None = None, **change: Unpack[api.Change]
+        self,
+        license: str,
+        meter: str,
+        units: int,
+        *,
+        expires: str | None = None,
+        order: str | None = None,
+        **change: Unpack[api.Change],
     ) -> api.Credit:
-        """Adds prepaid units. This needs the role `billing` or `admin`."""
-        body = _given(license=license, meter=meter, units=units, expires=expires)
+        """Adds prepaid units, once for each `order` of the license. This needs the role `billing` or `admin`."""
+        body = _given(license=license, meter=meter, units=units, expires=expires, order=order)
         return cast(api.Credit, await self._change("POST", "/credits", body, change))
 
     async def entitlements(self, license: str) -> api.LicenseEntitlements:

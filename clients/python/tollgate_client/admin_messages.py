@@ -84,6 +84,8 @@ class Credit(TypedDict):
     id: int
     units: int
     expires_at_ms: int | None
+    order: NotRequired[str]
+    repeated: NotRequired[bool]
 
 
 class EntitledLimit(TypedDict):

@@ -66,12 +66,17 @@ export interface NewCredit {
   meter: string;
   units: number;
   expires?: string;
+  /** Your id of the purchase. A license gets one credit for each order. */
+  order?: string;
 }
 
 export interface Credit {
   id: number;
   units: number;
   expires_at_ms: number | null;
+  order?: string;
+  /** True if the order had been credited before, so that nothing was added. */
+  repeated?: boolean;
 }
 
 export interface EntitledLimit {

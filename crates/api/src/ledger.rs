@@ -96,6 +96,9 @@ pub struct Credit {
     pub license: String,
     /// The meter.
     pub meter: String,
+    /// The order that it was added for, if one was given.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub order: Option<String>,
     /// The name of the quota that it extends.
     pub extends: Option<String>,
     /// The units that were added.
@@ -130,6 +133,11 @@ pub struct AddCredit {
     /// When they expire: a duration such as `90d`, a date or a time.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expires: Option<String>,
+    /// Your id of the purchase, in one line of up to 255 bytes. A license gets one credit for each
+    /// order, however often and by whom the request is sent.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(min_length = 1, max_length = 255)]
+    pub order: Option<String>,
     /// The reason for the audit log. It may be sent in `X-Tollgate-Reason` instead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reason: Option<String>,
@@ -150,6 +158,20 @@ pub struct CreditAdded {
     pub units: u64,
     /// When it expires.
     pub expires_at_ms: Option<u64>,
+    /// The order, if one was given.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub order: Option<String>,
+    /// True if an earlier request had added the credit of this order, so that this one added nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub repeated: bool,
+}
+
+/// The filter of credits by order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ByOrder {
+    /// List only the credits of this order.
+    pub order: Option<String>,
 }
 
 /// A seat that is taken.

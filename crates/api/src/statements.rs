@@ -1,6 +1,8 @@
 //! Statements, their adjustments, and the settings of billing.
 
+use crate::common::is_default;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use tollgate_core::model::catalog::LicenseStatus;
 use utoipa::ToSchema;
 
@@ -43,6 +45,19 @@ pub struct Statement {
     /// this statement or its hash, and listings leave them out.
     #[serde(default)]
     pub later_adjustments: Vec<Adjustment>,
+    /// The customer's present name. It is not part of the statement's hash.
+    #[serde(default)]
+    pub customer_name: Option<String>,
+    /// The customer's id without its escapes, such as `auth0|123` for `auth0:7C123`.
+    #[serde(default)]
+    pub customer_external_id: String,
+    /// The license's id without its escapes.
+    #[serde(default)]
+    pub license_external_id: String,
+    /// The entries of the customer's present metadata that a listing has asked for. An entry that the
+    /// customer lacks is null. They are not part of the statement's hash.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub metadata: BTreeMap<String, Option<String>>,
 }
 
 /// A span of a period in which the license had one version of a plan and one status.
@@ -65,6 +80,10 @@ pub struct Segment {
     pub status: LicenseStatus,
     /// The most seats that were taken at one time.
     pub seats: u32,
+    /// The most seats that the license had, whether or not they were taken. It is 0 for a license
+    /// without seats, and absent if the statement was closed below cluster version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub seats_bought: Option<u32>,
     /// The usage that was admitted under this plan and status.
     pub meters: Vec<MeterUsage>,
 }
@@ -123,6 +142,17 @@ pub struct Adjustment {
     pub by: Option<String>,
     /// When a correction was made.
     pub time_ms: Option<u64>,
+    /// The plan that admitted late usage. Corrections have none, and neither have statements that
+    /// were closed below cluster version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub plan: Option<String>,
+    /// The version of that plan.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub plan_version: Option<u32>,
+    /// The status that the license had when the late usage was admitted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(value_type = Option<crate::schema::LicenseStatus>)]
+    pub status: Option<LicenseStatus>,
 }
 
 /// Where an adjustment comes from.

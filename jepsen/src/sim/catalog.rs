@@ -328,6 +328,7 @@ pub(super) fn credit(
         meter: name(METERS[limit]),
         units,
         expires: lasts_ms.map(Expiry::AfterMs),
+        order: None,
     };
     admin(change, credit.into())
 }

@@ -117,9 +117,8 @@ fn opens_completely(archive: &str, cluster_version: u32) {
         let command = file.file_name().into_string().unwrap();
         let said = admin(&command.split(' ').collect::<Vec<_>>());
         assert_eq!(
-            // Statements have gained this field.
-            said.out().replace("    \"segments\": [],\n", ""),
-            fs::read_to_string(file.path()).unwrap(),
+            without_later_fields(&said.out()),
+            without_later_fields(&fs::read_to_string(file.path()).unwrap()),
             "{said}"
         );
     }
@@ -151,6 +150,20 @@ fn opens_completely(archive: &str, cluster_version: u32) {
         drop(nodes);
         open_periods_close_and_closed_ones_stay(&fixture);
     }
+}
+
+/// The lines of a command's output, without the fields that statements have gained since a release.
+fn without_later_fields(output: &str) -> Vec<&str> {
+    let later = [
+        "\"segments\": []",
+        "\"customer_name\":",
+        "\"customer_external_id\":",
+        "\"license_external_id\":",
+    ];
+    let is_later = |line: &&str| later.iter().any(|it| line.trim_start().starts_with(it));
+    let kept = output.lines().filter(|line| !is_later(line));
+    // A field that was the last of its object has gained a comma.
+    kept.map(|line| line.trim_end_matches(',')).collect()
 }
 
 fn portal_sessions_go_on(fixture: &Fixture) {

@@ -122,6 +122,14 @@ async function showsEveryPage(page) {
   assert.notEqual(await background(), light);
 }
 
+/** @param {Page} page */
+async function addsUpEveryPageOfStatements(page) {
+  const license = Array.from({ length: 30 }, (_, index) => ({ id: `filler-${index + 10}`, customer: `filler-${index + 10}`, plan: 'unlimited' }));
+  await admin('POST', '/apply', { file: { license } });
+  await open(page, 'Billing');
+  await shows(page, '0 closed, 32 in draft');
+}
+
 /**
  * @param {Browser} browser
  * @param {Page} author
@@ -176,10 +184,10 @@ async function aViewerOnlyReads(browser) {
   await page.getByRole('alert').waitFor();
   await page.keyboard.press('Control+A');
   await page.keyboard.type(`${token.credential}\n`);
-  const changing = page.getByRole('button', { name: /^(Add|Assign|Schedule|Create|Rotate|Revoke|Change|New customer|Approve|Reject|Withdraw)/ });
+  const changing = page.getByRole('button', { name: /^(Add|Assign|Schedule|Create|Rotate|Revoke|Change|New customer|Approve|Reject|Withdraw|Correct|Close statement)/ });
   await shows(page, 'Made later');
   assert.equal(await changing.count(), 0);
-  for (const title of ['Keys', 'Customers', 'Approvals']) {
+  for (const title of ['Keys', 'Customers', 'Billing', 'Approvals']) {
     await open(page, title);
     assert.equal(await changing.count(), 0, title);
   }
@@ -194,7 +202,7 @@ async function aViewerOnlyReads(browser) {
 
 await run(async (browser) => {
   const page = await newPage(browser);
-  for (const step of [signsInByLink, managesAKey, findsCustomers, showsEveryPage]) await step(page);
+  for (const step of [signsInByLink, managesAKey, findsCustomers, showsEveryPage, addsUpEveryPageOfStatements]) await step(page);
   await needsASecondPerson(browser, page);
   await aViewerOnlyReads(browser);
 });

@@ -60,7 +60,8 @@ async function raisesItsLimits(page, { id, credential }) {
 /** @type {(page: Page, caller: Caller) => Promise<void>} */
 async function addsCredits(page, { id, credential }) {
   await page.goto(`${consoleUrl}#/licenses/${id}`);
-  await submit(page, 'Add credits', { Units: '5000', Expires: 'In 90 days', ...WHY });
+  await submit(page, 'Add credits', { Units: '5000', Expires: 'In 90 days', Order: `cs_live_${'a1'.repeat(29)}`, ...WHY });
+  await region(page, 'Credits').getByText('cs_live_a1').waitFor();
   await region(page, 'Credits').getByText('5,000 requests').waitFor();
   await edgeSays(credential, 'ok');
   await shows(page, 'with 5,000 from credits');
@@ -78,25 +79,43 @@ async function downloadsStatements(page, { id, name }) {
   const [, row] = (await download(page, /^Download statement/)).split('\n');
   assert.match(row, new RegExp(`^${id},${id},[\\d-]+,draft,usage,.*,tiny,1,active,0,requests,[1-9]`));
   const quoted = `,"'${name.replaceAll('"', '""')}"`;
-  assert.ok(row.endsWith(quoted), row);
+  assert.ok(row.endsWith(`${quoted},${id},${id},0`), row);
 
   const period = row.split(',')[2];
-  await admin('POST', `/licenses/${id}/statements/${period}/adjustments`, { meter: 'requests', units: -1, part: 'included', reason: '=a "gift", once' });
   await visit(page, 'Billing');
   await page.getByLabel('Period').selectOption(period);
   await shows(page, name);
+  await submit(page, `Correct statement ${period} of ${id}`, { Units: '-1', Part: 'Included', Reason: '=a "gift", once' });
+  const { adjustments } = await admin('GET', `/licenses/${id}/statements/${period}`);
+  assert.deepEqual([adjustments.length, adjustments[0].included], [1, -1]);
+  await page.getByLabel('Metadata columns').fill('email, absent');
   await inspect(page, 'billing');
   // Usage may still arrive between the two readings.
   await until('the file of the command line', async () => {
     const file = await download(page, 'Download CSV');
-    assert.ok(file.includes(quoted), file);
-    const command = ['statement', 'list', '--period', period, '--include-empty', '--output', 'csv'];
-    return file.replaceAll(/,("'=Globex.*"|\w*)$/gm, '') === execFileSync(process.env.TOLLGATE_BIN ?? 'tollgate', command, { encoding: 'utf8' });
+    assert.ok(file.includes(`${quoted},${id},${id},0,ops@${id}.example,\n`), file);
+    const command = ['statement', 'list', '--period', period, '--include-empty', '--output', 'csv', '--metadata', 'email,absent'];
+    return file === execFileSync(process.env.TOLLGATE_BIN ?? 'tollgate', command, { encoding: 'utf8' });
   });
   await click(page, `View statement ${period} of ${id}`);
   await page.getByRole('dialog').getByText(name).waitFor();
   await inspect(page, 'statement');
   await click(page, 'Done');
+}
+
+/** @type {(page: Page, caller: Caller) => Promise<void>} */
+async function closesItsStatement(page, { id }) {
+  const close = new RegExp(`^Close statement .* of ${id}$`);
+  await submit(page, close, WHY);
+  await page.getByRole('button', { name: close }).waitFor({ state: 'detached' });
+  const { status, period } = await admin('GET', `/licenses/${id}/statements/current`);
+  assert.equal(status, 'closed');
+  await until('the totals', async () => {
+    /** @type {{ statements: Record<string, { units: number }[]>[] }} */
+    const { statements } = await admin('GET', `/statements?period=${period}`);
+    const units = statements.flatMap(({ meters, adjustments }) => [...meters, ...adjustments]).reduce((sum, line) => sum + line.units, 0);
+    return await region(page, 'Totals').getByRole('cell').last().innerText() === units.toLocaleString('en-US');
+  });
 }
 
 /** @type {(page: Page, caller: Caller) => Promise<void>} */
@@ -154,8 +173,10 @@ await run(async (browser) => {
     assert.equal(await finance.getByRole('button', { name: /^(Change|Rotate)/ }).count(), 0);
     await submit(finance, /^Void credit/, WHY);
     await region(finance, 'Credits').getByText('Voided').waitFor();
+    assert.equal(await support.getByRole('button', { name: /^(Correct|Close) statement/ }).count(), 0);
     await downloadsStatements(finance, caller);
     for (const task of [changesSeatsAndSchedule, sortsAndFilters]) await task(support, caller);
+    await closesItsStatement(finance, caller);
     for (const page of [support, finance]) await page.context().close();
   }
 });

@@ -33,6 +33,29 @@ impl Name {
         };
         Self::new(&id.bytes().map(escape).collect::<String>())
     }
+
+    /// The id that [`Self::of_external_id`] escapes to this name, or the name itself if there is none.
+    ///
+    /// A name does not record how it was written. `team:23` therefore gives `team#`, which names the
+    /// same record.
+    #[must_use]
+    pub fn external_id(&self) -> String {
+        let id = unescape(self.as_str());
+        id.filter(|id| Self::of_external_id(id).as_ref() == Ok(self))
+            .unwrap_or_else(|| self.to_string())
+    }
+}
+
+/// Replaces each colon and the two hexadecimal digits after it by their byte.
+fn unescape(name: &str) -> Option<String> {
+    let mut pieces = name.split(':');
+    let mut bytes = pieces.next()?.as_bytes().to_vec();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]
@@ -43,6 +66,10 @@ mod tests {
     fn ids_of_identity_providers_become_distinct_names_that_stand_for_themselves() {
         for (id, name) in [
             ("urn:acme:1", "urn:acme:1"),
+            ("org:42", "org:42"),
+            ("org:7c", "org:7c"),
+            ("org:20", "org:20"),
+            ("org:FF", "org:FF"),
             ("auth0|123", "auth0:7C123"),
             ("o'brien@example.com", "o:27brien@example.com"),
             ("müller", "m:C3:BCller"),
@@ -52,6 +79,7 @@ mod tests {
         ] {
             assert_eq!(Name::of_external_id(id).unwrap().as_str(), name);
             assert_eq!(Name::of_external_id(name).unwrap().as_str(), name);
+            assert_eq!(Name::new(name).unwrap().external_id(), id);
         }
         for wrong in ["", "-", "acme inc", "a|\n", &"|".repeat(22)] {
             assert!(Name::of_external_id(wrong).is_err(), "{wrong}");

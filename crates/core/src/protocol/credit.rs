@@ -10,6 +10,10 @@ use jiff::civil::Date;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
+use std::sync::Arc;
+
+/// The longest id of an order, in bytes.
+pub const ORDER_BYTES_MAX: usize = 255;
 
 /// Prepaid units for one license. It is transmitted in the tagged encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +27,10 @@ pub struct NewCredit {
     /// When the unused units expire. `None` keeps them until they are spent.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expires: Option<Expiry>,
+    /// The seller's id of the purchase. A license gets one credit for each order. This needs cluster
+    /// version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub order: Option<Arc<str>>,
 }
 
 impl From<NewCredit> for Change {

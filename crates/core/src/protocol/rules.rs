@@ -85,6 +85,8 @@ rules! {
     PortalCreators: 5,
     /// Imported usage must belong to its license, and its audit entry names the licenses.
     CheckedImports: 5,
+    /// A statement has the seats that were bought, and the plan and status of late usage.
+    StatementTerms: 5,
     /// The accounts of the plain rate limiter have the limits that their ids spell.
     Limiter: 5,
 }

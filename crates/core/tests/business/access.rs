@@ -408,6 +408,7 @@ fn an_invalid_change_is_refused_at_once_and_a_credit_is_added_when_it_is_approve
         meter: name("requests"),
         units,
         expires: None,
+        order: None,
     };
     assert_says(&world.send("ann", credit(0)), "Invalid");
     let [first, second] = [5, 6].map(|units| pending(world.send("ann", credit(units))));

@@ -281,6 +281,7 @@ fn any_change() -> impl Strategy<Value = Change> {
         meter: name("requests"),
         units: 5,
         expires: None,
+        order: None,
     }));
     for (status, user) in [
         (LicenseStatus::Cancelled, "a"),

@@ -11,7 +11,7 @@ use tollgate_core::protocol::access::{AdminRole, ResourceKind as Kind};
 use tollgate_core::protocol::admin::{AdminReply, Change};
 use tollgate_core::protocol::command::Command;
 use tollgate_core::protocol::credit::{Expiry, NewCredit};
-use tollgate_core::protocol::version::{CLUSTER_VERSION, CLUSTER_VERSION_3};
+use tollgate_core::protocol::version::{CLUSTER_VERSION, CLUSTER_VERSION_3, CLUSTER_VERSION_4};
 
 const CREDIT_LIFETIME_MS: u64 = 30 * 24 * 3_600_000;
 
@@ -21,6 +21,7 @@ fn order(world: &mut World, key: &str, license: &str) -> AdminReply {
         meter: name("requests"),
         units: 500,
         expires: Some(Expiry::AfterMs(CREDIT_LIFETIME_MS)),
+        order: None,
     };
     world.send_with_key("ann", Some(key), credit)
 }
@@ -156,4 +157,45 @@ fn the_keys_of_version_3_outlive_the_raise() {
     flood(&mut world, "ann");
     assert!(!is_remembered(&mut world));
     assert_eq!(order(&mut world, "order-7", "acme-1"), credit);
+}
+
+fn purchase(units: u64) -> NewCredit {
+    NewCredit {
+        license: name("acme-1"),
+        meter: name("requests"),
+        units,
+        expires: Some(Expiry::AfterMs(CREDIT_LIFETIME_MS)),
+        order: Some("cs_live_1".into()),
+    }
+}
+
+#[test]
+fn an_order_is_remembered_after_its_credit_is_removed() {
+    let mut world = World::new(&[]);
+    assert_says(&world.send("ann", purchase(500)), "CreditAdded");
+    world.now += CREDIT_LIFETIME_MS + CREDIT_RETENTION_MS;
+    world.send("ann", new_key("k"));
+    world.ledger.apply_command(&Command::Tick);
+    world.restart();
+    assert_says(&world.send("bob", purchase(500)), "Unchanged");
+    assert_says(&world.send("bob", purchase(600)), "this order has added");
+    assert_eq!(credits(&world), 0);
+}
+
+#[test]
+fn an_order_that_is_requested_twice_is_approved_once() {
+    let mut world = World::new(&[Kind::Credits]);
+    let [first, second] =
+        ["a", "b"].map(|key| pending(world.send_with_key("ann", Some(key), purchase(500))));
+    assert_done(&world.approve("bob", first));
+    assert_says(&world.approve("bob", second), "was not applied");
+    assert_says(&world.send("ann", purchase(500)), "Unchanged");
+    assert_eq!(credits(&world), 1);
+}
+
+#[test]
+fn an_order_needs_cluster_version_5() {
+    let mut world = World::at_version(CLUSTER_VERSION_4, &[]);
+    assert_says(&world.send("ann", purchase(500)), "cluster version 5");
+    assert_eq!(credits(&world), 0);
 }

@@ -91,6 +91,7 @@ fn credit(units: Units, expires: Option<Expiry>) -> NewCredit {
         meter: name("requests"),
         units,
         expires,
+        order: None,
     }
 }
 

@@ -13,8 +13,9 @@ use axum::http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use std::sync::Arc;
 use tollgate_api::common::{ByCustomer, ByLicense, NumberedPaging};
-use tollgate_api::ledger::{self as api, AddCredit, CreditAdded, CreditPage, EventPage};
+use tollgate_api::ledger::{self as api, AddCredit, ByOrder, CreditAdded, CreditPage, EventPage};
 use tollgate_core::base::ids::Revision;
+use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::accounts::credits::Credit;
 use tollgate_core::ledger::tables::events::Event;
@@ -23,9 +24,15 @@ use tollgate_core::protocol::admin::{AdminReply, Change};
 use tollgate_core::protocol::credit::{Expiry, NewCredit};
 
 /// Give a license prepaid units
+///
+/// A request with an `order` that the license has had before adds nothing. It gets the credit of
+/// that order, or a 409 if it asks for other units or another meter.
 #[utoipa::path(post, path = "/admin/v1/credits", tag = "credits",
     request_body = AddCredit,
-    responses((status = 201, description = "The new credit.", body = CreditAdded)))]
+    responses(
+        (status = 201, description = "The new credit.", body = CreditAdded),
+        (status = 200, description = "The credit that the order already has.", body = CreditAdded),
+    ))]
 pub(super) async fn add_credit(
     State(state): State<Arc<AdminState>>,
     Extension(caller): Extension<Caller>,
@@ -41,24 +48,50 @@ pub(super) async fn add_credit(
         units: request.units,
         expires: (expires.transpose())
             .map_err(|error| problem::malformed(format!("`expires`: {error}")))?,
+        order: request.order.map(Arc::from),
     };
-    match submit(&state, about.command(new.clone().into())).await? {
-        AdminReply::CreditAdded {
-            revision,
-            credit,
-            expires,
-        } => {
-            let body = CreditAdded {
-                revision: revision.to_string(),
-                id: credit,
-                license: new.license.to_string(),
-                meter: new.meter.to_string(),
-                units: new.units,
-                expires_at_ms: expires.map(|at| at.0),
-            };
-            Ok((StatusCode::CREATED, Extension(revision), Json(body)))
+    let added = |revision: Revision, id, expires: Option<LedgerTime>, repeated| {
+        let body = CreditAdded {
+            revision: revision.to_string(),
+            id,
+            license: new.license.to_string(),
+            meter: new.meter.to_string(),
+            units: new.units,
+            expires_at_ms: expires.map(|at| at.0),
+            order: new.order.as_deref().map(str::to_owned),
+            repeated,
+        };
+        let status = if repeated {
+            StatusCode::OK
+        } else {
+            StatusCode::CREATED
+        };
+        Ok((status, Extension(revision), Json(body)))
+    };
+    let reply = submit(&state, about.command(new.clone().into())).await?;
+    let known = match reply {
+        AdminReply::Unchanged { .. } | AdminReply::Invalid(_) if new.order.is_some() => {
+            catch_up(&*state.consensus).await?;
+            state.ledger.read().credited_order(&new).cloned()
         }
-        reply => Err(judged(reply)
+        _ => None,
+    };
+    match (reply, known) {
+        (
+            AdminReply::CreditAdded {
+                revision,
+                credit,
+                expires,
+            },
+            _,
+        ) => added(revision, credit, expires, false),
+        (AdminReply::Unchanged { revision }, Some(known)) => {
+            added(revision, known.credit, known.expires, true)
+        }
+        (_, Some(known)) if !known.is_repeated_by(&new) => {
+            Err(problem::order_mismatch(&new, &known))
+        }
+        (reply, _) => Err(judged(reply)
             .err()
             .unwrap_or_else(|| problem::internal("the ledger did not add the credit"))),
     }
@@ -100,6 +133,7 @@ pub(super) struct CreditQuery {
     limit: Option<usize>,
     customer: Option<String>,
     license: Option<String>,
+    order: Option<String>,
 }
 
 fn filter(field: &str, text: Option<&str>) -> Result<Option<Name>, Problem> {
@@ -109,7 +143,7 @@ fn filter(field: &str, text: Option<&str>) -> Result<Option<Name>, Problem> {
 
 /// List credits in the order in which they were added
 #[utoipa::path(get, path = "/admin/v1/credits", tag = "credits",
-    params(NumberedPaging, ByCustomer, ByLicense),
+    params(NumberedPaging, ByCustomer, ByLicense, ByOrder),
     responses((status = 200, description = "One page.", body = CreditPage)))]
 pub(super) async fn credits(
     State(state): State<Arc<AdminState>>,
@@ -117,11 +151,17 @@ pub(super) async fn credits(
 ) -> Result<Json<CreditPage>, Problem> {
     let customer = filter("customer", query.customer.as_deref())?;
     let license = filter("license", query.license.as_deref())?;
+    let order = query.order.as_deref();
+    if order.is_some() {
+        // A refund must find its credit, even if another node added that a moment ago.
+        catch_up(&*state.consensus).await?;
+    }
     let read = |ledger: &Ledger, after: Option<&u64>| {
         let credits = ledger.credits_after(after.copied().unwrap_or(0));
         let row = |(id, credit): (u64, &Credit)| {
             let is_wanted = customer.as_ref().is_none_or(|c| credit.customer == *c)
-                && license.as_ref().is_none_or(|l| credit.license == *l);
+                && license.as_ref().is_none_or(|l| credit.license == *l)
+                && (order.is_none() || credit.order.as_deref() == order);
             (id, is_wanted.then(|| credit_row(ledger, id, credit)))
         };
         credits.take(SLICE_ROWS).map(row).collect()
@@ -141,6 +181,7 @@ fn credit_row(ledger: &Ledger, id: u64, credit: &Credit) -> api::Credit {
         customer: credit.customer.to_string(),
         license: credit.license.to_string(),
         meter: credit.meter.to_string(),
+        order: credit.order.as_deref().map(str::to_owned),
         extends: quota.map(|limit| limit.name.to_string()),
         units: credit.units,
         spent: credit.spent,

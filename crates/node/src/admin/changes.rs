@@ -18,6 +18,7 @@ use axum::extract::Extension;
 use axum::http::{HeaderMap, header};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,9 @@ use tollgate_core::protocol::resources::FileGuard;
 
 /// How long a change is proposed again while its outcome is unknown, in ms.
 pub(super) const CHANGE_DEADLINE_MS: u64 = 12_000;
+
+/// The longest `Idempotency-Key`, in bytes.
+pub(super) const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
 /// Pause before it is proposed again.
 const CHANGE_PAUSE: Duration = Duration::from_millis(100);
@@ -88,8 +92,7 @@ impl About {
             return Err(problem::malformed(why));
         }
         let idempotency_key = match text("idempotency-key")? {
-            Some(key) => Name::new(&key)
-                .map_err(|error| problem::malformed(format!("the Idempotency-Key {error}")))?,
+            Some(key) => name_of_key(&key)?,
             None => random_name()?,
         };
         let base_revision = match text(header::IF_MATCH.as_str())? {
@@ -119,6 +122,24 @@ impl About {
             change,
         }
     }
+}
+
+/// The name under which the ledger remembers an idempotency key. A key that is a valid name stands
+/// for itself, and any other is replaced by its hash.
+fn name_of_key(key: &str) -> Result<Name, Problem> {
+    let found = if !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
+        format!("{} bytes", key.len())
+    } else if !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+        "whitespace".to_owned()
+    } else {
+        let hashed = |_| Name::new(&hex::encode(&Sha256::digest(key)));
+        let name = Name::new(key).or_else(hashed);
+        return name.map_err(|error| problem::internal(error.to_string()));
+    };
+    Err(problem::malformed(format!(
+        "the Idempotency-Key has {found}: expected 1 to {IDEMPOTENCY_KEY_BYTES_MAX} printable \
+         ASCII characters without spaces"
+    )))
 }
 
 fn random_name() -> Result<Name, Problem> {

@@ -3,13 +3,13 @@
 //! A handler describes only what is its own: its parameters, its body and its successful response.
 //! This module adds what all routes share, namely errors, headers and authentication.
 
+use super::changes::IDEMPOTENCY_KEY_BYTES_MAX;
 use super::problem::{self, Problem};
 use super::routes::{self, Routes};
 use axum::Json;
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 use tollgate_api::{access, common};
-use tollgate_core::model::account::NAME_BYTES_MAX;
 use utoipa::OpenApi;
 use utoipa_axum::routes;
 
@@ -49,7 +49,7 @@ const ERRORS: &[(&str, &str)] = &[
 const CHANGE_ERRORS: &[(&str, &str)] = &[
     (
         "409",
-        "The resource exists already, the idempotency key was used for another request, or the present state does not allow the change.",
+        "The resource exists already, the idempotency key or the order was used for another request, or the present state does not allow the change.",
     ),
     (
         "412",
@@ -141,7 +141,7 @@ fn change_headers() -> Value {
         "IdempotencyKey": header(
             "Idempotency-Key",
             "A request that is repeated with the same key is applied only once.",
-            json!({ "type": "string", "pattern": "^[A-Za-z0-9._:@+-]+$", "maxLength": NAME_BYTES_MAX }),
+            json!({ "type": "string", "pattern": "^[!-~]+$", "maxLength": IDEMPOTENCY_KEY_BYTES_MAX }),
         ),
         "IfMatch": header(
             "If-Match",

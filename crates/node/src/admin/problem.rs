@@ -6,9 +6,11 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use std::time::Duration;
 use tollgate_core::base::ids::{NodeId, Revision, Units};
+use tollgate_core::ledger::billing::orders::CreditedOrder;
 use tollgate_core::model;
 use tollgate_core::model::account::AccountId;
 use tollgate_core::protocol::access::AdminRole;
+use tollgate_core::protocol::credit::NewCredit;
 use tollgate_core::quota::issuer::Holdings;
 
 pub(super) use tollgate_http::Problem;
@@ -106,6 +108,23 @@ pub(super) fn idempotency() -> Problem {
         title,
         detail,
     )
+}
+
+/// The order of a new credit was already used for other units or another meter.
+pub(super) fn order_mismatch(new: &NewCredit, known: &CreditedOrder) -> Problem {
+    let detail = format!(
+        "this order gave license {} credit {} with {} units of {}, but the request asks for {} \
+         units of {}. Nothing was added: give each purchase an order of its own",
+        new.license, known.credit, known.units, known.meter, new.units, new.meter
+    );
+    let title = "The order already has a different credit";
+    Problem::new(
+        StatusCode::CONFLICT,
+        "/problems/order-mismatch",
+        title,
+        detail,
+    )
+    .with("credit", known.credit)
 }
 
 /// A write-off was refused because its units may still be in use.

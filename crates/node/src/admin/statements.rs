@@ -23,6 +23,7 @@ use tollgate_api::statements::{
 use tollgate_core::ledger::Ledger;
 use tollgate_core::ledger::billing::periods::{BillingPeriod, earliest_start};
 use tollgate_core::model::account::Name;
+use tollgate_core::model::labels::{METADATA_ENTRIES_MAX, METADATA_KEY_BYTES_MAX};
 use tollgate_core::protocol::billing::{BillingChange, Part};
 use tollgate_core::protocol::rules::Rule;
 use utoipa::IntoParams;
@@ -83,6 +84,19 @@ pub(super) async fn change(
 fn draft(ledger: &Ledger, license: &Name, period: &BillingPeriod) -> Option<Statement> {
     let grace_ms = ledger.billing_settings().grace_ms;
     Some(views::draft(&ledger.draft(license, period)?, grace_ms))
+}
+
+/// Adds the customer's present name, and the entries of its metadata that have these keys.
+fn with_labels(state: &AdminState, mut statement: Statement, keys: &[&str]) -> Statement {
+    let Ok(customer) = Name::new(&statement.customer) else {
+        return statement;
+    };
+    let ledger = state.ledger.read();
+    let labels = ledger.catalog().customer_labels(&customer);
+    statement.customer_name.clone_from(&labels.name);
+    let entry = |&key: &&str| (key.to_owned(), labels.metadata.get(key).cloned());
+    statement.metadata = keys.iter().map(entry).collect();
+    statement
 }
 
 /// The statements of one license as of one moment, from the newest period to the oldest.
@@ -178,7 +192,8 @@ async fn resolve(
 
 async fn find(state: &AdminState, license: &Name, period: &Name) -> Result<Statement, Problem> {
     let found = look_up(state, license, period).await?;
-    found.ok_or_else(|| no_statement(license, period))
+    let statement = found.ok_or_else(|| no_statement(license, period))?;
+    Ok(with_labels(state, statement, &[]))
 }
 
 fn no_statement(license: &Name, period: &Name) -> Problem {
@@ -234,6 +249,21 @@ struct StatementQuery {
     hashed_json: bool,
     /// Also lists the licenses that could be used in `period` and had no usage.
     include_empty: bool,
+    /// Adds these entries of each customer's metadata. Separate their keys with commas.
+    metadata: Option<String>,
+}
+
+/// Parses a list of metadata keys.
+fn metadata_keys(list: Option<&str>) -> Result<Vec<&str>, Problem> {
+    let keys: Vec<&str> = list.iter().flat_map(|it| it.split(',')).collect();
+    let fits = |key: &&str| (1..=METADATA_KEY_BYTES_MAX).contains(&key.len());
+    if keys.len() > METADATA_ENTRIES_MAX || !keys.iter().all(fits) {
+        return Err(problem::malformed(format!(
+            "`metadata` must be up to {METADATA_ENTRIES_MAX} keys of 1 to {METADATA_KEY_BYTES_MAX} \
+             bytes with commas between them, such as stripe_customer,email"
+        )));
+    }
+    Ok(keys)
 }
 
 /// Parses `LICENSE/START`: the listing goes on with that license's periods that begin earlier.
@@ -276,6 +306,7 @@ async fn list_statements(
     let period = query.period.as_deref().map(period_name).transpose()?;
     let earliest = (period.as_ref()).map_or(0, |it| earliest_start(it.as_str()).0);
     let after = query.after.as_deref().map(cursor).transpose()?;
+    let keys = metadata_keys(query.metadata.as_deref())?;
     require_billing(&state).await?;
     if query.include_empty {
         require_history(&state.ledger.read(), period.as_ref())?;
@@ -325,7 +356,7 @@ async fn list_statements(
                     return page(statements, Some(format!("{license}/{before}")));
                 }
                 before = statement.start_ms;
-                statements.push(statement);
+                statements.push(with_labels(&state, statement, &keys));
             }
         }
         place = license_after(Some(&license)).map(|next| (next, u64::MAX));
@@ -450,6 +481,7 @@ async fn adjust_statement(
         draft(&ledger, &license, &ledger.period_of_adjustments(&license)?)
     });
     let statement = statement.ok_or_else(|| no_statement(&license, &period))?;
+    let statement = with_labels(&state, statement, &[]);
     Ok((StatusCode::CREATED, Json(statement)))
 }
 

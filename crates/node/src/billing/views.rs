@@ -73,14 +73,20 @@ pub(crate) fn closed(number: u64, statement: &Statement, with_json: bool) -> api
     }
 }
 
-/// A statement without what is known of its closing.
+/// A statement without what is known of its closing, and without its customer's name and metadata.
 pub(crate) fn contents(statement: &Statement, status: api::StatementStatus) -> api::Statement {
     let own = &statement.period;
     let (mut meters, mut adjustments) = (Vec::new(), Vec::new());
-    for line in &statement.lines {
+    for line in statement.itemized_lines() {
         match line {
             Line::Usage(usage) => meters.push(meter_usage(usage)),
             Line::Late { period, usage } => adjustments.push(late_usage(&own.name, period, usage)),
+            Line::LatePart(it) => adjustments.push(api::Adjustment {
+                plan: Some(it.plan.to_string()),
+                plan_version: Some(it.plan_version),
+                status: Some(it.status),
+                ..late_usage(&own.name, &it.period, &it.usage)
+            }),
             Line::Correction(it) => adjustments.push(correction(&own.name, it)),
             Line::Segment(_) | Line::SegmentUsage(_) => {}
         }
@@ -97,6 +103,7 @@ pub(crate) fn contents(statement: &Statement, status: api::StatementStatus) -> a
             plan_version: it.plan_version,
             status: it.status,
             seats: it.seats,
+            seats_bought: it.seats_bought,
             meters: meters.into_iter().map(meter_usage).collect(),
         });
     api::Statement {
@@ -115,6 +122,10 @@ pub(crate) fn contents(statement: &Statement, status: api::StatementStatus) -> a
         closes_at_ms: None,
         closed: None,
         later_adjustments: Vec::new(),
+        customer_name: None,
+        customer_external_id: statement.customer.external_id(),
+        license_external_id: statement.license.external_id(),
+        metadata: BTreeMap::new(),
     }
 }
 
@@ -144,6 +155,9 @@ fn late_usage(statement: &Name, period: &Name, usage: &MeterUsage) -> api::Adjus
         reason: format!("reported after period {period} was closed"),
         by: None,
         time_ms: None,
+        plan: None,
+        plan_version: None,
+        status: None,
     }
 }
 
@@ -162,6 +176,9 @@ fn correction(statement: &Name, correction: &Correction) -> api::Adjustment {
         reason: correction.reason.to_string(),
         by: Some(correction.by.to_string()),
         time_ms: Some(correction.time.0),
+        plan: None,
+        plan_version: None,
+        status: None,
     }
 }
 

@@ -8,8 +8,8 @@ use serde_json::Value;
 pub(crate) fn line(columns: &str, objects: &[&Value]) -> Result<String, Failure> {
     let cell = |column| match objects.iter().find_map(|it| it.get(column)) {
         None | Some(Value::Null) => String::new(),
-        // The apostrophe keeps a spreadsheet from running the text as a formula. No name contains an
-        // apostrophe, so a program can remove it again.
+        // The apostrophe keeps a spreadsheet from running the text as a formula. No stored id contains
+        // an apostrophe, so a program can remove it from those again.
         Some(Value::String(text)) if text.starts_with(['=', '+', '-', '@', '\t', '\r']) => {
             format!("'{text}")
         }

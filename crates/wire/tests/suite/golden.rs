@@ -456,6 +456,7 @@ fn changes() -> Vec<Change> {
             meter: name("tokens"),
             units: 70_000,
             expires: Some(tollgate_core::protocol::credit::Expiry::AfterMs(86_400_000)),
+            order: None,
         }),
         Change::AssignSeat(crate::golden_seats::id()),
         Change::ReleaseSeat(crate::golden_seats::id()),

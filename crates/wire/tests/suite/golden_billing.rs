@@ -13,6 +13,8 @@ use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::accounts::division::Beyond;
 use tollgate_core::ledger::billing::amendment::{Amendment, Billable, BilledSoFar};
 use tollgate_core::ledger::billing::archive::ArchiveEntry;
+use tollgate_core::ledger::billing::late::LatePart;
+use tollgate_core::ledger::billing::orders::CreditedOrder;
 use tollgate_core::ledger::billing::parts::{Parts, Subtotal};
 use tollgate_core::ledger::billing::periods::{BillingPeriod, ClosedPeriods, TotalKey};
 use tollgate_core::ledger::billing::sealing::{Round, UnsealedKey, UsageRecord};
@@ -27,6 +29,7 @@ use tollgate_core::model::catalog::LicenseStatus;
 use tollgate_core::model::window::Window;
 use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::billing::{BillingChange, Part};
+use tollgate_core::protocol::credit::NewCredit;
 use tollgate_wire::codec;
 
 const BUDGET: usize = codec::budget(64 * 1024);
@@ -192,6 +195,7 @@ fn records() -> Vec<(BillingKey, BillingRecord)> {
         plan_version: 2,
         status,
         seats: 3,
+        seats_bought: None,
     };
     let segment = ArchiveEntry::Lines(vec![Line::Segment(segment)]);
     let all = Parts { units: 10, beyond };
@@ -304,4 +308,57 @@ fn a_statement_keeps_its_hash_and_a_usage_record_its_id() {
         "/testdata/billing_hashes.txt"
     )]
     .assert_eq(&format!("{hash}\n{}", unsealed_key().record_id()));
+}
+
+#[test]
+fn orders_and_the_terms_on_statements_keep_their_bytes() {
+    let new = NewCredit {
+        license: name("l"),
+        meter: name("m"),
+        units: 10,
+        expires: None,
+        order: Some("o".into()),
+    };
+    let key = BillingKey::Order((name("l"), "o".into()));
+    let order = BillingRecord::Order(CreditedOrder {
+        credit: 9,
+        meter: name("m"),
+        units: 10,
+        expires: Some(LedgerTime(2000)),
+    });
+    let segment = Segment {
+        from: LedgerTime(1000),
+        to: LedgerTime(2000),
+        plan: name("p"),
+        plan_version: 2,
+        status: LicenseStatus::Active,
+        seats: 3,
+        seats_bought: Some(9),
+    };
+    let late = LatePart {
+        period: name("2026-12"),
+        plan: name("p"),
+        plan_version: 2,
+        status: LicenseStatus::Active,
+        usage: MeterUsage {
+            meter: name("m"),
+            units: 10,
+            included: 4,
+            credits: 3,
+            grace: 2,
+            overage: 1,
+        },
+    };
+    let entry = ArchiveEntry::Lines(vec![Line::LatePart(late), Line::Segment(segment)]);
+    let lines = [
+        bytes(&Change::from(new)),
+        bytes(&RecordKey::from(key)),
+        bytes(&Record::from(order)),
+        bytes(&Record::from(BillingRecord::Archive(Box::new(entry)))),
+    ];
+    expect_file![concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/testdata/billing_orders_and_terms.txt"
+    )]
+    .assert_eq(&lines.join("\n"));
 }

@@ -368,6 +368,7 @@ fn billing_records() -> Vec<(RecordKey, Record)> {
     let credit = Credit {
         voided: 0,
         is_expiry_noted: false,
+        order: None,
         customer: name("acme"),
         license: name("acme-pro"),
         meter: name("tokens"),

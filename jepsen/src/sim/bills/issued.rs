@@ -128,6 +128,7 @@ fn convert(issued: &statement::Statement) -> Statement {
             Line::Late { period, usage } => {
                 add(statement.late.entry(period.to_string()).or_default(), usage);
             }
+            Line::LatePart(_) => {}
             Line::Correction(it) => {
                 statement
                     .corrections

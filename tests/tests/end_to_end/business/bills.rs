@@ -207,7 +207,7 @@ fn a_license_without_usage_is_listed_on_request(seller: &Seller) {
         .cluster
         .when_available(&format!("{list} --include-empty"))
         .out();
-    let row = "idle,idle,2080-01,draft,usage,2080-01-01T00:00:00Z,2080-02-01T00:00:00Z,small,1,active,0,,0,0,0,0,0,,\n";
+    let row = "idle,idle,2080-01,draft,usage,2080-01-01T00:00:00Z,2080-02-01T00:00:00Z,small,1,active,0,,0,0,0,0,0,,,,idle,idle,0\n";
     assert_eq!(with, without + row);
 }
 

@@ -66,6 +66,9 @@ pub struct Credit {
     /// True once its expiry has been considered for an event.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_expiry_noted: bool,
+    /// The seller's id of the purchase. This needs cluster version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub order: Option<std::sync::Arc<str>>,
 }
 
 impl Credit {

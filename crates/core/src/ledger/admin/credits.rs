@@ -3,18 +3,41 @@
 use super::AdminLayer;
 use crate::base::time::LedgerTime;
 use crate::ledger::accounts::credits::{CREDITS_MAX, CREDITS_PER_CUSTOMER_MAX, Credit};
+use crate::ledger::billing::orders::{CreditedOrder, ORDERS_MAX};
 use crate::ledger::tables::audit::NewAuditEntry;
 use crate::model::catalog::{License, QUOTA_MAX};
 use crate::model::problem::Problem;
 use crate::protocol::admin::{AdminCommand, AdminReply};
 use crate::protocol::audit::Action;
-use crate::protocol::credit::NewCredit;
+use crate::protocol::credit::{NewCredit, ORDER_BYTES_MAX};
 use serde_json::json;
 
 /// The latest expiry: the first moment of the year 9999. Later times cannot be printed.
 const EXPIRY_MAX: LedgerTime = LedgerTime(253_370_764_800_000);
 
+/// The reply to a request whose order has been credited before, or `None` for any other request.
+pub(super) fn reply_to_known_order(ledger: &AdminLayer, new: &NewCredit) -> Option<AdminReply> {
+    let known = ledger.credited_order(new)?;
+    if known.is_repeated_by(new) {
+        let revision = ledger.catalog.revision();
+        return Some(AdminReply::Unchanged { revision });
+    }
+    Some(AdminReply::Invalid(vec![Problem::new(
+        "order",
+        format!("{} units of {}", new.units, new.meter),
+        format!(
+            "{} units of {}, which this order has added as credit {}",
+            known.units, known.meter, known.credit
+        ),
+        "give each purchase an order of its own",
+    )]))
+}
+
 pub(super) fn add(ledger: &mut AdminLayer, command: &AdminCommand, new: &NewCredit) -> AdminReply {
+    // This comes first, because a repeat must succeed even if the credit could no longer be added.
+    if let Some(reply) = reply_to_known_order(ledger, new) {
+        return reply;
+    }
     let Some(license) = ledger.catalog.license(new.license.as_str()) else {
         return AdminReply::NotFound(format!("license {}", new.license).into());
     };
@@ -30,6 +53,7 @@ pub(super) fn add(ledger: &mut AdminLayer, command: &AdminCommand, new: &NewCred
         used_up_at: None,
         voided: 0,
         is_expiry_noted: false,
+        order: new.order.clone(),
     };
     let problems = problems(ledger, license, &credit);
     if !problems.is_empty() {
@@ -61,6 +85,15 @@ pub(super) fn add(ledger: &mut AdminLayer, command: &AdminCommand, new: &NewCred
         revision,
     });
     let expires = credit.expires;
+    if let Some(order) = &new.order {
+        let credited = CreditedOrder {
+            credit: id,
+            meter: new.meter.clone(),
+            units: new.units,
+            expires,
+        };
+        ledger.put_order((new.license.clone(), order.clone()), credited);
+    }
     ledger.put_credit(id, credit);
     AdminReply::CreditAdded {
         revision,
@@ -130,5 +163,32 @@ fn problems(ledger: &AdminLayer, license: &License, credit: &Credit) -> Vec<Prob
              prepaid",
         ));
     }
+    let order = credit.order.as_deref();
+    problems.extend(order.and_then(|order| order_problem(ledger, order)));
     problems
+}
+
+fn order_problem(ledger: &AdminLayer, order: &str) -> Option<Problem> {
+    let found = if !(1..=ORDER_BYTES_MAX).contains(&order.len()) {
+        format!("{} bytes", order.len())
+    } else if order.chars().any(char::is_control) {
+        "a control character".to_owned()
+    } else if order.trim() != order {
+        "whitespace at its start or end".to_owned()
+    } else if ledger.has_room_for_order() {
+        return None;
+    } else {
+        return Some(Problem::new(
+            "order",
+            "one order too many",
+            format!("at most {ORDERS_MAX} orders in the cluster"),
+            "leave out the order, and send its id as the idempotency key",
+        ));
+    };
+    Some(Problem::new(
+        "order",
+        found,
+        format!("one line of 1 to {ORDER_BYTES_MAX} bytes without whitespace around it"),
+        "give the id that the purchase has in your shop or payment system",
+    ))
 }

@@ -21,6 +21,8 @@ pub mod archive;
 pub(super) mod audit;
 mod deliveries;
 pub mod direct;
+pub mod late;
+pub mod orders;
 pub mod parts;
 pub mod periods;
 mod reports;
@@ -38,6 +40,7 @@ use crate::base::tagged::{Tagged, is_default};
 use crate::base::time::{HOUR_MS, LedgerTime};
 use crate::model::account::Name;
 use crate::protocol::rules::Rule;
+use orders::{CreditedOrder, OrderKey};
 use parts::{Parts, Subtotal};
 use periods::{BillingPeriod, ClosedPeriods, PeriodKey, TotalKey};
 use sealing::{SEALED_AT_ONCE_MAX, UnsealedKey};
@@ -140,6 +143,8 @@ pub(super) struct BillingTables {
     corrections: Table<(PeriodKey, u64), Tagged<Correction>>,
     /// When each part of a file of set-aside usage was imported, by its id.
     imported: Table<Name, LedgerTime>,
+    /// The orders for which credits were added.
+    orders: Table<OrderKey, Tagged<CreditedOrder>>,
     /// The open periods in the order of their ends.
     by_end: BTreeSet<(LedgerTime, PeriodKey)>,
     handover: archive::StoreProgress,
@@ -161,6 +166,7 @@ impl BillingTables {
             unsealed_parts: Table::new(152),
             seat_peaks: Table::new(153),
             imported: Table::new(154),
+            orders: Table::new(190),
             by_end: BTreeSet::new(),
             handover: archive::StoreProgress::at(&FIRST_HEAD),
         }

@@ -2,6 +2,7 @@
 
 use super::periods::{BillingPeriod, earliest_start};
 use super::{BillingLayer, DAY_MS, by_time};
+use crate::base::tagged::is_default;
 use crate::base::time::LedgerTime;
 use crate::catalog::history::{AsOf, HISTORY_MS, Subscription};
 use crate::model::account::{Environment, Name};
@@ -25,6 +26,10 @@ pub struct Segment {
     pub status: LicenseStatus,
     /// The most live seats that were taken at one time.
     pub seats: u32,
+    /// The most seats that the license had, whether or not they were taken. This needs cluster
+    /// version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub seats_bought: Option<u32>,
 }
 
 /// The seats of a license from the start of a period, or from a change of the license, until the next
@@ -101,6 +106,7 @@ impl BillingLayer {
             let to = segments.last().map_or(period.end, |later| later.from);
             // The seats that a smaller plan has removed were never taken under it.
             let seats = self.most_seats(&license.id, from, to).min(state.seats);
+            let seats_bought = self.follows(Rule::StatementTerms).then_some(state.seats);
             let former = state
                 .unrecorded_plan
                 .and_then(|(id, version)| self.catalog.plan_of(&id, version));
@@ -116,6 +122,7 @@ impl BillingLayer {
                     if (&it.plan, it.plan_version, it.status) == (&plan, plan_version, status) =>
                 {
                     (it.from, it.seats) = (from, it.seats.max(seats));
+                    it.seats_bought = it.seats_bought.max(seats_bought);
                 }
                 _ => segments.push(Segment {
                     from,
@@ -124,6 +131,7 @@ impl BillingLayer {
                     plan_version,
                     status,
                     seats,
+                    seats_bought,
                 }),
             }
         }

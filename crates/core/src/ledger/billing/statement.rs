@@ -1,6 +1,7 @@
 //! Builds the statement of a period, and closes it into the archive and the audit chain.
 
 use super::archive::{ArchiveEntry, sha256};
+use super::late::LatePart;
 use super::parts::Parts;
 use super::periods::{BillingPeriod, TotalKey};
 use super::segments::Segment;
@@ -77,6 +78,15 @@ impl Statement {
         segments
     }
 
+    /// The lines, without each [`Line::Late`] whose usage is repeated in the parts that follow it.
+    pub fn itemized_lines(&self) -> impl Iterator<Item = &Line> {
+        let following = self.lines.iter().skip(1).map(Some).chain([None]);
+        let pairs = self.lines.iter().zip(following);
+        pairs
+            .filter(|pair| !matches!(pair, (Line::Late { .. }, Some(Line::LatePart(_)))))
+            .map(|(line, _)| line)
+    }
+
     /// Divides the statement into entries that each fit into a stored record.
     fn into_entries(mut self) -> Vec<ArchiveEntry> {
         let rest = (self.lines).split_off(self.lines.len().min(LINES_PER_ENTRY_MAX));
@@ -109,6 +119,8 @@ pub enum Line {
     Segment(Segment),
     /// The part of a [`Line::Usage`] that belongs to the last segment before this line.
     SegmentUsage(MeterUsage),
+    /// A part of the last [`Line::Late`] before this line. It needs cluster version 5.
+    LatePart(LatePart),
 }
 
 /// A correction of a period by an administrator.
@@ -173,7 +185,8 @@ impl BillingLayer {
                 Some(name) => self.period_named(license, name),
             };
             let mut sum = Parts::default();
-            for (from, mut parts) in self.parts_of_total(key, own.as_ref(), remainders) {
+            let by_terms = self.parts_of_total(key, own.as_ref(), remainders);
+            for (from, mut parts) in by_terms.iter().copied() {
                 let at = segments
                     .partition_point(|it| it.from <= from)
                     .saturating_sub(1);
@@ -195,6 +208,10 @@ impl BillingLayer {
                 None => Line::Usage(usage),
                 Some(period) => Line::Late { period, usage },
             });
+            if key.late_for.is_some() {
+                let parts = self.late_parts(record, own.as_ref(), &key.meter, &by_terms);
+                lines.extend(parts.into_iter().map(Line::LatePart));
+            }
         }
         let corrections = self.corrections(license, period);
         lines.extend(corrections.map(|(_, it)| Line::Correction(it.clone())));

@@ -1,6 +1,7 @@
 //! Converts the tables of billing and the entries of the archive to and from stored records.
 
 use super::archive::{ArchiveEntry, StoreProgress};
+use super::orders::{CreditedOrder, OrderKey};
 use super::parts::{Parts, Subtotal};
 use super::periods::{BillingPeriod, ClosedPeriods, PeriodKey, TotalKey};
 use super::sealing::UnsealedKey;
@@ -47,6 +48,8 @@ pub enum BillingKey {
     SeatPeak((Name, LedgerTime)),
     /// When a part of a file of set-aside usage was imported.
     Imported(Name),
+    /// An order for which a credit was added.
+    Order(OrderKey),
 }
 
 /// A record of billing. It is stored in the tagged encoding.
@@ -81,6 +84,8 @@ pub enum BillingRecord {
     SeatPeak(SeatPeak),
     /// See [`BillingKey::Imported`].
     Imported(LedgerTime),
+    /// See [`BillingKey::Order`].
+    Order(CreditedOrder),
 }
 
 fn keys<K: Ord + Clone + Hash, V: Hash>(
@@ -113,6 +118,7 @@ impl BillingTables {
             self.unsealed_parts.digest(),
             self.seat_peaks.digest(),
             self.imported.digest(),
+            self.orders.digest(),
         ]
         .into_iter()
         .fold(0, u128::wrapping_add)
@@ -169,6 +175,7 @@ impl BillingTables {
             .chain(dirty(&mut self.unsealed_parts, BillingKey::UnsealedParts))
             .chain(dirty(&mut self.seat_peaks, BillingKey::SeatPeak))
             .chain(dirty(&mut self.imported, BillingKey::Imported))
+            .chain(dirty(&mut self.orders, BillingKey::Order))
     }
 
     /// The record under a key. An entry of the archive is found only until the store has it.
@@ -189,6 +196,7 @@ impl BillingTables {
             K::UnsealedParts(key) => R::UnsealedParts(*self.unsealed_parts.get(key)?),
             K::SeatPeak(key) => R::SeatPeak(*self.seat_peaks.get(key)?),
             K::Imported(id) => R::Imported(*self.imported.get(id)?),
+            K::Order(key) => R::Order(self.orders.get(key)?.0.clone()),
         };
         Some(record)
     }
@@ -208,6 +216,7 @@ impl BillingTables {
             .chain(keys(&self.unsealed_parts, BillingKey::UnsealedParts))
             .chain(keys(&self.seat_peaks, BillingKey::SeatPeak))
             .chain(keys(&self.imported, BillingKey::Imported))
+            .chain(keys(&self.orders, BillingKey::Order))
             .filter_map(|key| self.record(&key).map(|record| (key, record)))
     }
 
@@ -232,6 +241,7 @@ impl BillingTables {
             (K::UnsealedParts(key), R::UnsealedParts(it)) => self.unsealed_parts.put(key, it),
             (K::SeatPeak(key), R::SeatPeak(it)) => self.seat_peaks.put(key, it),
             (K::Imported(id), R::Imported(time)) => self.imported.put(id, time),
+            (K::Order(key), R::Order(it)) => self.orders.put(key, Tagged(it)),
             _ => return false,
         }
         true

@@ -87,6 +87,7 @@ impl Change {
             }
             Self::Access(_) => "tokens and approvals",
             Self::Billing(_) => "billing",
+            Self::AddCredit(credit) if credit.order.is_some() => "order",
             Self::AddCredit(_) => "credit",
             Self::VoidCredit { .. } => "voiding a credit",
             Self::SetLicenseStatus { .. } => "status",

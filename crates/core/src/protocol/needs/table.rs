@@ -148,7 +148,7 @@ fields! {
         id: any, license: any, environment: inner, secret: any, terms: inner, lifetime_ms: any,
     }
     ImportedKey { license: any, mac: any, name: any, terms: inner }
-    NewCredit { license: any, meter: any, units: any, expires: any }
+    NewCredit { license: any, meter: any, units: any, expires: any, order: cluster_5 }
     SeatId { license: any, environment: inner, user: any }
     NewToken {
         id: any, name: any, role: inner, sha256: any, lifetime_ms: any, caller_role: inner,

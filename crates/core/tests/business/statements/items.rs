@@ -343,3 +343,26 @@ fn the_credit_of_another_license_pays_by_the_plan_version_of_the_admission() {
         "100+30+0+0, p@1 Active 0, 100+30+0+0, p@2 Active 0"
     );
 }
+
+#[test]
+fn late_usage_is_divided_by_its_terms_from_version_5_on() {
+    let parts = "of which p@1 Active 3+0+0+0, of which p@1 PastDue 4+0+0+0, ";
+    for (version, parts, bought) in [(4, "", None), (5, parts, Some(0))] {
+        let mut book = Book::at_version(version, &monthly(100));
+        let first = book.admit(1);
+        book.relicense("plan = 'p'\nstatus = 'past_due'");
+        let second = book.admit(4);
+        book.relicense("plan = 'p'\nstatus = 'active'");
+        let third = book.admit(2);
+        book.change(close("a", "2027-01"));
+        for item in [first, second, third] {
+            book.post(item);
+        }
+        assert_eq!(
+            book.shows("2027-02"),
+            format!("late 2027-01 7+0+0+0, {parts}p@1 Active 0")
+        );
+        let draft = book.draft("a", "2027-02");
+        assert_eq!(draft.segments()[0].0.seats_bought, bought);
+    }
+}

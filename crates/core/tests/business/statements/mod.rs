@@ -276,6 +276,13 @@ fn shown(statement: &Statement) -> String {
             it.plan, it.plan_version, it.status, it.seats
         ),
         Line::SegmentUsage(usage) => split(usage),
+        Line::LatePart(it) => format!(
+            "of which {}@{} {:?} {}",
+            it.plan,
+            it.plan_version,
+            it.status,
+            split(&it.usage)
+        ),
     });
     lines.collect::<Vec<_>>().join(", ")
 }
@@ -301,6 +308,7 @@ fn credit(units: u64) -> NewCredit {
         meter: name("requests"),
         units,
         expires: None,
+        order: None,
     }
 }
 

@@ -82,6 +82,7 @@ const CONSOLE: Files = embed![
     "pages/search.js",
     "pages/seats.js",
     "pages/sign-in.js",
+    "pages/statement-forms.js",
     "pages/usage.js",
     "ui/chart.js",
     "ui/diff.js",

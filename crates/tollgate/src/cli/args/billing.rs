@@ -26,6 +26,10 @@ pub enum CreditCommand {
         /// 2027-12-31T00:00:00Z. By default they never expire.
         #[arg(long, value_name = "WHEN", value_parser = expiry)]
         expires: Option<String>,
+        /// Your id of the purchase, with up to 255 bytes. A license gets one credit for each order,
+        /// however often and by whom it is added.
+        #[arg(long)]
+        order: Option<String>,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
         change: ChangeArgs,
@@ -36,7 +40,14 @@ pub enum CreditCommand {
     /// Take back the unspent units of a credit, such as after a refund. This cannot be undone.
     Void {
         /// The credit's number, as `credit list` shows it.
-        id: u64,
+        #[arg(required_unless_present = "order", conflicts_with_all = ["order", "license"])]
+        id: Option<u64>,
+        /// Void the credit that was added for this order.
+        #[arg(long)]
+        order: Option<String>,
+        /// The license of the order. It is needed only if several licenses have the same order.
+        #[arg(long)]
+        license: Option<String>,
         /// The reason, idempotency key and base revision.
         #[command(flatten)]
         change: ChangeArgs,
@@ -52,6 +63,9 @@ pub enum CreditCommand {
         /// Show only the credits of this license.
         #[arg(long)]
         license: Option<String>,
+        /// Show only the credits of this order.
+        #[arg(long)]
+        order: Option<String>,
         /// The connection to the admin API.
         #[command(flatten)]
         admin: ConnectionArgs,

@@ -57,6 +57,10 @@ pub enum StatementCommand {
         /// Also show the licenses that could be used in the period and had no usage.
         #[arg(long, requires = "period")]
         include_empty: bool,
+        /// Add these entries of each customer's metadata, such as `stripe_customer,email`. This needs
+        /// `--output csv` or `--output json`.
+        #[arg(long, value_name = "KEYS", value_delimiter = ',')]
+        metadata: Vec<String>,
         /// The connection to the admin API.
         #[command(flatten)]
         admin: ConnectionArgs,

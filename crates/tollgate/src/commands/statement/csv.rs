@@ -7,16 +7,34 @@ use tollgate_api::statements::{MeterUsage, Statement};
 use tollgate_core::base::time::LedgerTime;
 
 const COLUMNS: &str = "customer,license,period,statement_status,kind,from,to,plan,plan_version,status,\
-                       seats,meter,units,included,credits,grace,overage,adjusts,reason";
+                       seats,meter,units,included,credits,grace,overage,adjusts,reason,\
+                       customer_name,customer_external_id,license_external_id,seats_bought";
 
-/// One row for each meter of each segment, and one for each adjustment.
-pub(super) fn list(statements: &[Statement]) -> Result<String, Failure> {
-    let mut text = format!("{COLUMNS}\n");
+/// One row for each meter of each segment, and one for each adjustment. Each key in `metadata`
+/// adds a column at the end.
+pub(super) fn list(statements: &[Statement], metadata: &[String]) -> Result<String, Failure> {
+    let mut columns: Vec<String> = COLUMNS.split(',').map(str::to_owned).collect();
+    for column in metadata.iter().map(|key| metadata_column(key)) {
+        if !columns.contains(&column) {
+            columns.push(column);
+        }
+    }
+    let titles: Value = columns
+        .iter()
+        .map(|it| (it.as_str(), it.as_str()))
+        .collect();
+    let columns = columns.join(",");
+    let mut text = spreadsheet::line(&columns, &[&titles])?;
     for it in statements {
-        let heading = json!({
+        let mut heading = json!({
             "customer": it.customer, "license": it.license, "period": it.period,
-            "statement_status": it.status,
+            "statement_status": it.status, "customer_name": it.customer_name,
+            "customer_external_id": it.customer_external_id,
+            "license_external_id": it.license_external_id,
         });
+        for (key, value) in &it.metadata {
+            heading[metadata_column(key)] = json!(value);
+        }
         let mut rows: Vec<_> = it
             .segments
             .iter()
@@ -39,12 +57,17 @@ pub(super) fn list(statements: &[Statement]) -> Result<String, Failure> {
         });
         for [span, amounts] in &rows {
             text.push_str(&spreadsheet::line(
-                COLUMNS,
+                &columns,
                 &[&heading, span, amounts, &defaults],
             )?);
         }
     }
     Ok(text)
+}
+
+/// The prefix keeps a key such as `plan` apart from the column of that name.
+fn metadata_column(key: &str) -> String {
+    format!("metadata_{key}")
 }
 
 /// A segment without usage has one row too, because its plan may have a fee.

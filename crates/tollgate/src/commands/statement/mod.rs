@@ -10,7 +10,7 @@ use crate::admin::responses::{self, encode};
 use crate::cli::args::{
     self, BillingSettingsArgs, ChangeArgs, ConnectionArgs, Overlap, StatementCommand,
 };
-use crate::cli::output::{Failure, OutputFormat, csv_rows, say, show};
+use crate::cli::output::{Failure, OutputFormat, csv_rows, say, show, warn};
 use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -43,11 +43,17 @@ pub async fn run(format: OutputFormat, args: &args::StatementArgs) -> Result<(),
             license,
             period,
             include_empty,
+            metadata,
             admin,
         }) => {
+            if !metadata.is_empty() && format == OutputFormat::Table {
+                return Err(Failure::usage(
+                    "the table has no columns for `--metadata`: add `--output csv` or `--output json`",
+                ));
+            }
             let client = AdminClient::from_args(admin).await?;
             let filters = [customer, license, period].map(Option::as_deref);
-            list(format, &client, filters, *include_empty).await
+            list(format, &client, filters, *include_empty, metadata).await
         }
         Some(StatementCommand::Close {
             license,
@@ -114,12 +120,15 @@ async fn list(
     client: &AdminClient,
     [customer, license, period]: [Option<&str>; 3],
     include_empty: bool,
+    metadata: &[String],
 ) -> Result<(), Failure> {
+    let keys = (!metadata.is_empty()).then(|| metadata.join(","));
     let filters = [
         ("customer", customer),
         ("license", license),
         ("period", period),
         ("include_empty", include_empty.then_some("true")),
+        ("metadata", keys.as_deref()),
     ];
     let path = responses::filtered("/admin/v1/statements", &filters);
     let rows = responses::pages(client, &path, "statements", PAGE).await?;
@@ -128,11 +137,25 @@ async fn list(
         warn_if_unknown(client, "customer", customer).await;
         warn_if_unknown(client, "license", license).await;
         say(format, "there are no statements to show");
+    } else {
+        warn_of_unused_keys(&statements, metadata);
     }
     if format == OutputFormat::Csv {
-        return csv::list(&statements).map(|text| csv_rows(&text));
+        return csv::list(&statements, metadata).map(|text| csv_rows(&text));
     }
     show(format, &statements, |statements| text::list(statements))
+}
+
+/// Warns of each metadata key that no listed customer has, because it may be misspelled.
+fn warn_of_unused_keys(statements: &[Statement], keys: &[String]) {
+    for key in keys {
+        let has_key = |it: &Statement| it.metadata.get(key).is_some_and(Option::is_some);
+        if !statements.iter().any(has_key) {
+            warn(&format!(
+                "no customer of these statements has the metadata `{key}`"
+            ));
+        }
+    }
 }
 
 async fn settings(format: OutputFormat, args: &BillingSettingsArgs) -> Result<(), Failure> {

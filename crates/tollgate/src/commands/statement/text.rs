@@ -87,7 +87,12 @@ fn segment_table(segments: &[Segment]) -> String {
             .unwrap_or_default()
             .to_owned();
         let plan = format!("{}@{}", it.plan, it.plan_version);
-        let terms = [it.from.clone(), plan, status, number(it.seats.into())];
+        let taken = number(it.seats.into());
+        let seats = match it.seats_bought {
+            None | Some(0) => taken,
+            Some(bought) => format!("{taken} of {}", number(bought.into())),
+        };
+        let terms = [it.from.clone(), plan, status, seats];
         let unused = it
             .meters
             .is_empty()
@@ -111,10 +116,17 @@ fn adjustment_table(adjustments: &[Adjustment]) -> String {
     let row = |it: &Adjustment| {
         let names = [&it.period, &it.statement, &it.meter].map(String::clone);
         let mut cells = [&names[..], &signed_amounts(it)].concat();
+        let plan = it.plan.as_ref().zip(it.plan_version);
+        cells.push(plan.map_or_else(|| "-".to_owned(), |(id, version)| format!("{id}@{version}")));
         cells.push(it.reason.clone());
         cells
     };
-    let head = [&["period", "statement", "meter"][..], &AMOUNTS, &["reason"]].concat();
+    let head = [
+        &["period", "statement", "meter"][..],
+        &AMOUNTS,
+        &["plan", "reason"],
+    ]
+    .concat();
     table(&head, adjustments.iter().map(row))
 }
 

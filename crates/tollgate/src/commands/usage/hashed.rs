@@ -45,7 +45,8 @@ fn shown_facts(it: &Statement, closing: &Closing) -> Facts {
         let is_correction = it.kind == AdjustmentKind::Correction;
         let origin = is_correction.then(|| json!([it.reason, it.by, it.time_ms]));
         let parts = [it.included, it.credits, it.grace, it.overage];
-        json!([it.period, it.meter, it.units, parts, origin])
+        let terms = (it.plan.as_ref()).map(|plan| json!([plan, it.plan_version, it.status]));
+        json!([it.period, it.meter, it.units, parts, origin, terms])
     };
     let mut meters: Vec<_> = it.meters.iter().map(|it| json!(it)).collect();
     for it in &it.segments {
@@ -55,7 +56,8 @@ fn shown_facts(it: &Statement, closing: &Closing) -> Facts {
             it.plan,
             it.plan_version,
             it.status,
-            it.seats
+            it.seats,
+            it.seats_bought
         ]));
         meters.extend(it.meters.iter().map(|it| json!(it)));
     }
@@ -76,7 +78,7 @@ fn hashed_facts(it: &stored::Statement) -> Facts {
     let closing =
         (it.closing.as_ref()).map(|it| json!([it.time, it.by, it.reason, it.audit_entry]));
     let (mut meters, mut adjustments) = (Vec::new(), Vec::new());
-    for line in &it.lines {
+    for line in it.itemized_lines() {
         match line {
             Line::Usage(it) | Line::SegmentUsage(it) => meters.push(json!(it)),
             Line::Segment(it) => meters.push(json!([
@@ -85,17 +87,26 @@ fn hashed_facts(it: &stored::Statement) -> Facts {
                 it.plan,
                 it.plan_version,
                 it.status,
-                it.seats
+                it.seats,
+                it.seats_bought
             ])),
             Line::Late { period, usage: it } => {
                 let parts = [it.included, it.credits, it.grace, it.overage];
-                adjustments.push(json!([period, it.meter, it.units, parts, null]));
+                adjustments.push(json!([period, it.meter, it.units, parts, null, null]));
+            }
+            Line::LatePart(late) => {
+                let (it, terms) = (
+                    &late.usage,
+                    json!([late.plan, late.plan_version, late.status]),
+                );
+                let parts = [it.included, it.credits, it.grace, it.overage];
+                adjustments.push(json!([late.period, it.meter, it.units, parts, null, terms]));
             }
             Line::Correction(it) => {
                 let parts = [Part::Included, Part::Credits, Part::Grace, Part::Overage];
                 let parts = parts.map(|part| if part == it.part { it.units } else { 0 });
                 let origin = json!([it.reason, it.by, it.time]);
-                adjustments.push(json!([it.period, it.meter, it.units, parts, origin]));
+                adjustments.push(json!([it.period, it.meter, it.units, parts, origin, null]));
             }
         }
     }

@@ -346,6 +346,7 @@ impl Player {
             meter: name(meter),
             units,
             expires: expires.map(|it| Expiry::At(LedgerTime(it))),
+            order: None,
         };
         self.change(
             new.into(),

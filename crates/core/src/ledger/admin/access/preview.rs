@@ -8,7 +8,7 @@ use super::records::Difference;
 use super::{tokens, unchanged};
 use crate::base::hex;
 use crate::base::time::LedgerTime;
-use crate::ledger::admin::{AdminLayer, beyond_out, billing, execute};
+use crate::ledger::admin::{AdminLayer, beyond_out, billing, credits, execute};
 use crate::ledger::tables::audit;
 use crate::model::account::{Environment, Name};
 use crate::model::calendar::StatedCalendar;
@@ -45,6 +45,10 @@ pub(super) fn preview(ledger: &AdminLayer, command: &AdminCommand, time: LedgerT
         },
         Change::SetLicenseStatus { license, .. } => on_copy(&naming(ledger, license, None)),
         Change::AddCredit(credit) => {
+            // The copy has no orders.
+            if let Some(reply) = credits::reply_to_known_order(ledger, credit) {
+                return Err(reply);
+            }
             let mut diff = on_copy(&naming(ledger, &credit.license, None))?;
             // A credit gets its number when it is added.
             for entry in &mut diff {

@@ -141,7 +141,7 @@ async function load(me) {
     refusals && refusalsCard(refusals, own.keys ?? []),
     own.more && notice('warn', `Only ${format.number(own.keys.length)} of your keys are listed. Contact us about the others.`),
     own && keysCard(me, license.id, own.keys, entitlements && entitlements.limits.some(({ per }) => per === 'key')),
-    statements && statementsCard(statements, new Map([[me.customer, me.name]])),
+    statements && statementsCard(statements),
   ];
 }
 

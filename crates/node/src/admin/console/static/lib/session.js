@@ -8,6 +8,7 @@ const ROLES = {
   keys: ['operator', 'support', 'admin'],
   customers: ['support', 'admin'],
   credits: ['billing', 'admin'],
+  statements: ['billing', 'admin'],
 };
 
 /** Stops a tab from signing in again with the browser's certificate after the user has signed out. */

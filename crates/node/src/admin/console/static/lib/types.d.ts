@@ -105,6 +105,7 @@ export interface Summary { customer: string; name: string | null; license: Licen
 
 export interface Credit {
   id: number;
+  order?: string;
   meter: string;
   units: number;
   spent: number;
@@ -145,6 +146,10 @@ export interface UsageParts { meter: string; units: number; included: number; cr
 export interface Statement {
   customer: string;
   license: string;
+  customer_name: string | null;
+  customer_external_id: string;
+  license_external_id: string;
+  metadata?: Record<string, string | null>;
   period: string;
   start_ms: number;
   end_ms: number;
@@ -152,8 +157,10 @@ export interface Statement {
   plan: string;
   status: string;
   meters: UsageParts[];
-  segments: { from_ms: number; to_ms: number; plan: string; plan_version: number; status: string; seats: number; meters: UsageParts[] }[];
-  adjustments: (UsageParts & { period: string; reason: string })[];
+  segments: {
+    from_ms: number; to_ms: number; plan: string; plan_version: number; status: string; seats: number; seats_bought?: number; meters: UsageParts[];
+  }[];
+  adjustments: (UsageParts & { period: string; reason: string; plan?: string; plan_version?: number })[];
   incomplete_before_ms: number | null;
   closes_at_ms: number | null;
   closed: { time_ms: number; by: string; hash: string; audit_entry: number } | null;

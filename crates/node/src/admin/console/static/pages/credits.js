@@ -31,6 +31,7 @@ export function creditsCard(subject, plan, { rows, buttons }) {
   return (meters.length > 0 || rows.length > 0) && card({ title: 'Credits', about: 'Prepaid units, which are used after the quota', actions },
     table(rows, (credit) => credit.id, [
       { title: 'Credit', cell: (credit) => twoLines(`${format.number(credit.units)} ${credit.meter}`, ['Added ', time(credit.added_at_ms)]) },
+      rows.some((credit) => credit.order) && { title: 'Order', cell: (credit) => h('span.wrapped', {}, credit.order) },
       { title: 'Expires', cell: expiry },
       { title: 'Spent', class: 'number', cell: (credit) => format.number(credit.spent) },
       { title: 'Left', class: 'number', cell: (credit) => format.number(left(credit)) },
@@ -53,10 +54,14 @@ function addCredits({ license, refresh }, meters) {
         field('Units', 'units', { ...WHOLE_NUMBER, min: 1, required: true }),
         field('Meter', 'meter', { options: meters.map((meter) => [meter, meter]) })),
       field('Expires', 'expires', { options: EXPIRY_OPTIONS }),
+      field('Order', 'order', { maxlength: 255, hint: 'Optional. A license gets one credit for each order.' }),
     ],
     verb: 'Add credits',
-    request: ({ units, meter, expires }) => ({ path: '/credits', body: { license: license.id, meter, units: Number(units), expires: expires || undefined } }),
-    done: () => toast('The credits were added.'),
+    request: ({ units, meter, expires, order }) => ({
+      path: '/credits',
+      body: { license: license.id, meter, units: Number(units), expires: expires || undefined, order: order || undefined },
+    }),
+    done: ({ repeated }) => toast(repeated ? 'Nothing was added, because this order already has its credit.' : 'The credits were added.'),
     refresh,
   });
 }

@@ -3,7 +3,6 @@
 import { get, list, path } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import * as format from '../lib/format.js';
-import { namesOf } from '../lib/names.js';
 import { calendarOf, planOf, readQuotas } from '../lib/quotas.js';
 import { may } from '../lib/session.js';
 import { Pager } from '../ui/pager.js';
@@ -15,6 +14,7 @@ import { createKey, managedKeys } from './keys.js';
 import { changeLicense, dropScheduled, overrideLimit, removeOverride, scheduleChange } from './license-forms.js';
 import { limitTable, readPlans } from './plans.js';
 import { seatsCard } from './seats.js';
+import { statementChanges } from './statement-forms.js';
 import { dailyUsage, quotaUsage } from './usage.js';
 
 /** @import { QuotaUsage } from '../lib/quotas.js' */
@@ -77,7 +77,7 @@ export function licensePage(refresh, id) {
       creditsCard(subject, plan, credits),
       card({ title: 'Keys' }, managedKeys(keys.rows, refresh), keys.buttons),
       seatsCard(subject, plan, seats),
-      statements && statementsCard(statements, namesOf([customer])),
+      statements && statementsCard(statements, statementChanges(refresh)),
     ];
   };
 }

@@ -6,9 +6,18 @@ import * as format from '../lib/format.js';
 import { openDialog } from './dialog.js';
 import { badge, button, card, code, empty, facts, muted, notice, rowButton, table, twoLines } from './parts.js';
 
-/** @import { Content } from '../lib/dom.js' */
+/** @import { Content, View } from '../lib/dom.js' */
 /** @import { Statement, UsageParts } from '../lib/types.js' */
-/** @typedef {Map<string, string | null>} Names The names of customers, by id. */
+/** @typedef {(statement: Statement, object: string) => (View | false)[] | false} Changes The buttons that change a statement. `object` names it for a screen reader. */
+
+export const PARTS = /** @type {const} */ (['included', 'credits', 'grace', 'overage', 'units']);
+
+/** The columns of a table of usage. */
+export const PART_COLUMNS = PARTS.map((part) => ({
+  title: part === 'units' ? 'Total' : format.label(part),
+  class: /** @type {const} */ ('number'),
+  cell: (/** @type {UsageParts} */ line) => format.number(line[part]),
+}));
 
 /** @param {Statement} statement */
 const dates = ({ start_ms: start, end_ms: end, time_zone: zone }) => `${format.day(start, zone)} – ${format.date(end - 1, zone)}`;
@@ -29,19 +38,23 @@ function totals(statement, part) {
   return lines.length > 0 ? lines : muted('None');
 }
 
-/** @type {(statement: Statement, names: Names) => void} */
-const download = (statement, names) => saveStatements(`statement-${statement.license}-${statement.period}`, [statement], names);
+/** @param {Statement} statement */
+const download = (statement) => saveStatements(`statement-${statement.license}-${statement.period}`, [statement]);
 
 /**
  * @param {Statement[]} rows
- * @param {Names} names
+ * @param {Changes} [changes]
  * @param {import('./parts.js').Column<Statement> | false} [owner] A column that says whose statement it is.
  */
-export function statementTable(rows, names, owner = false) {
+export function statementTable(rows, changes, owner = false) {
   /** @param {Statement} statement */
   const controls = (statement) => {
     const object = `statement ${statement.period} of ${statement.license}`;
-    return [rowButton('View', object, () => showStatement(statement, names)), rowButton('Download', object, () => download(statement, names))];
+    return [
+      rowButton('View', object, () => showStatement(statement)),
+      rowButton('Download', object, () => download(statement)),
+      changes?.(statement, object),
+    ];
   };
   return table(rows, (statement) => `${statement.license}/${statement.start_ms}`, [
     owner,
@@ -54,28 +67,33 @@ export function statementTable(rows, names, owner = false) {
   ], empty('No statements', 'A statement begins with the first live usage of a billing period.'));
 }
 
-/** @type {(page: { rows: Statement[], buttons: Content }, names: Names) => import('../lib/dom.js').View} */
-export const statementsCard = ({ rows, buttons }, names) => card({ title: 'Statements' }, statementTable(rows, names), buttons);
+/** @type {(page: { rows: Statement[], buttons: Content }, changes?: Changes) => View} */
+export const statementsCard = ({ rows, buttons }, changes) => card({ title: 'Statements' }, statementTable(rows, changes), buttons);
 
-/** @type {(statement: Statement, names: Names) => void} */
-function showStatement(statement, names) {
+/** @param {Statement['adjustments'][number]} adjustment */
+const adjustmentNote = ({ period, plan, plan_version: version, reason }) =>
+  `Adjustment of ${period}${plan ? `, on the plan ${plan} v${version}` : ''}${reason && `: ${reason}`}`;
+
+/** @param {Pick<Statement['segments'][number], 'seats' | 'seats_bought'>} segment */
+function seatsNote({ seats, seats_bought: bought }) {
+  if (bought) return `, seats: ${seats} of ${bought}`;
+  return seats > 0 ? `, seats: ${seats}` : '';
+}
+
+/** @param {Statement} statement */
+function showStatement(statement) {
   const { closed, time_zone: zone, incomplete_before_ms: incomplete } = statement;
   /** @type {(UsageParts & { note?: string, key: number })[]} */
   const lines = [
     ...statement.meters,
-    ...statement.adjustments.map((line) => ({ ...line, note: `Adjustment of ${line.period}${line.reason && `: ${line.reason}`}` })),
+    ...statement.adjustments.map((line) => ({ ...line, note: adjustmentNote(line) })),
   ].map((line, key) => ({ ...line, key }));
-  const parts = /** @type {const} */ (['included', 'credits', 'grace', 'overage', 'units']).map((part) => ({
-    title: part === 'units' ? 'Total' : format.label(part),
-    class: /** @type {const} */ ('number'),
-    cell: (/** @type {UsageParts} */ line) => format.number(line[part]),
-  }));
   const unused = { meter: '', units: 0, included: 0, credits: 0, grace: 0, overage: 0 };
   const segmentLines = statement.segments.flatMap((segment) =>
     (segment.meters.length > 0 ? segment.meters : [unused]).map((line) => ({ ...segment, ...line })));
   openDialog(`Statement ${statement.period}`, (close) => [
     facts([
-      ['Customer', names.get(statement.customer) ?? statement.customer],
+      ['Customer', statement.customer_name ?? statement.customer],
       ['License', `${statement.license}, on the plan ${statement.plan}`],
       ['Period', `${dates(statement)} (${zone})`],
       ['Status', statusBadge(statement)],
@@ -86,18 +104,18 @@ function showStatement(statement, names) {
     incomplete !== null && notice('warn', `Usage before ${format.dateTime(incomplete, zone)} is not on this statement.`),
     h('div.diff', {}, table(lines, (line) => line.key, [
       { title: 'Meter', cell: (line) => twoLines(line.meter, line.note) },
-      ...parts,
+      ...PART_COLUMNS,
     ], empty('No usage in this period'))),
     segmentLines.length > 0 && h('div.diff', {}, table(segmentLines, (line) => `${line.from_ms}/${line.meter}`, [
       {
         title: 'Segment',
         cell: (line) => twoLines(
-          `${line.plan} v${line.plan_version}, ${line.status.replace('_', ' ')}${line.seats > 0 ? `, seats: ${line.seats}` : ''}`,
+          `${line.plan} v${line.plan_version}, ${line.status.replace('_', ' ')}${seatsNote(line)}`,
           `From ${format.dateTime(line.from_ms, zone)}`),
       },
       { title: 'Meter', cell: (line) => line.meter || muted('None') },
-      ...parts,
+      ...PART_COLUMNS,
     ], empty('No segments'))),
-    h('footer.actions', {}, button('Download CSV', () => download(statement, names)), button('Done', close, { class: 'primary' })),
+    h('footer.actions', {}, button('Download CSV', () => download(statement)), button('Done', close, { class: 'primary' })),
   ], 'wide');
 }
