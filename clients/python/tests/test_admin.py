@@ -46,6 +46,8 @@ def test_a_back_end_manages_a_customer(edge):
         assert (await admin.change_plan(license, "back-office", on_switch="reset", **WHY))["plan"] == "back-office"
         later = await admin.change_plan(license, "shop", at="period-end", **WHY)
         assert (later["plan"], later["scheduled"]["plan"]) == ("back-office", "shop")
+        paid = await admin.change_plan(license, "shop", new_period=True, billing_anchor="2027-01-20T14:37:00Z", **WHY)
+        assert paid["terms"]["billing_anchor"] == 1_800_455_820_000
         assert "/portal#link=" in (await admin.create_portal_session("ann+1@x", allow=["usage"]))["url"]
 
     run(edge, calls)

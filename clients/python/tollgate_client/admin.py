@@ -118,10 +118,19 @@ class Admin:
         *,
         on_switch: api.OnSwitch | None = None,
         at: str | None = None,
+        status: str | None = None,
+        new_period: bool | None = None,
+        billing_anchor: str | None = None,
         **change: Unpack[api.Change],
     ) -> api.License:
-        """Moves a license to another plan: now, or `at` a date, a time or `period-end`."""
-        fields = _given(plan=plan, on_switch=on_switch, at=at)
+        """Moves a license to another plan: now, or `at` a date, a time or `period-end`.
+
+        `new_period` ends the running billing period now, and `billing_anchor` is a time on whose day and
+        hour periods renew. These two and `status` cannot be combined with `at`.
+        """
+        fields = _given(
+            plan=plan, on_switch=on_switch, at=at, status=status, new_period=new_period, billing_anchor=billing_anchor
+        )
         body: Mapping[str, object] = fields if at is None else {"scheduled": fields}
         return cast(api.License, await self._change("PATCH", f"/licenses/{_segment(license)}", body, change))
 

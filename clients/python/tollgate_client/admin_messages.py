@@ -28,6 +28,7 @@ class NewLicense(TypedDict, total=False):
     status: str
     expires: str
     seats: int
+    billing_anchor: str
 
 
 class NewKey(TypedDict, total=False):

@@ -17,7 +17,7 @@ export interface NewKey {
 
 export interface Signup {
   customer: { id: string; name?: string; metadata?: Record<string, string>; time_zone?: string; billing_day?: number };
-  license: { plan: string; id?: string; plan_version?: number; status?: string; expires?: string; seats?: number };
+  license: { plan: string; id?: string; plan_version?: number; status?: string; expires?: string; seats?: number; billing_anchor?: string };
   key?: NewKey;
 }
 
@@ -26,6 +26,12 @@ export interface PlanChange {
   on_switch?: 'keep' | 'prorate' | 'reset';
   /** A date, a time or `period-end`. Without it, the plan changes now. */
   at?: string;
+  /** This and the following fields cannot be combined with `at`. */
+  status?: string;
+  /** Ends the running billing period now, and begins the next with whole quotas. */
+  new_period?: boolean;
+  /** A time such as `2027-01-20T14:37:00Z`. Periods then renew each month on that day and at that time. */
+  billing_anchor?: string;
 }
 
 export interface License {

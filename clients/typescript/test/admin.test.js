@@ -32,6 +32,8 @@ test('a back end manages a customer', async () => {
   assert.equal((await admin.changePlan(id, { plan: 'back-office', on_switch: 'reset' }, WHY)).plan, 'back-office');
   const later = await admin.changePlan(id, { plan: 'shop', at: 'period-end' }, WHY);
   assert.deepEqual([later.plan, later.scheduled.plan], ['back-office', 'shop']);
+  const paid = await admin.changePlan(id, { plan: 'shop', new_period: true, billing_anchor: '2027-01-20T14:37:00Z' }, WHY);
+  assert.equal(paid.terms.billing_anchor, Date.parse('2027-01-20T14:37:00Z'));
   assert.match((await admin.createPortalSession(id, { allow: ['usage'] })).url, /\/portal#link=/);
 });
 

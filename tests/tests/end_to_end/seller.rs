@@ -42,7 +42,8 @@ impl Seller {
         seller
     }
 
-    fn set_clocks(&mut self, after_midnight_s: i64) {
+    /// Sets the clocks of the nodes that start from now on.
+    pub(crate) fn set_clocks(&mut self, after_midnight_s: i64) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         self.cluster.clocks_ahead =
             NEW_YEAR_S.saturating_add_signed(after_midnight_s) - now.as_secs();
@@ -144,7 +145,14 @@ impl Seller {
         self.await_usage();
     }
 
-    fn await_usage(&self) {
+    /// Reports usage, and waits until the ledger has it. `time` is `null` for the present.
+    pub(crate) fn report(&mut self, license: &'static str, cost: u64, time: &Value) {
+        self.request(license, "/v1/report", json!({ "cost": cost, "time": time }));
+        *self.admitted.entry(license).or_default() += cost;
+        self.await_usage();
+    }
+
+    pub(crate) fn await_usage(&self) {
         let admitted: u64 = self.admitted.values().sum();
         until(&format!("the usage {:?}", self.admitted), || {
             let usage = self.read("usage");

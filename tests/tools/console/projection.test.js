@@ -28,6 +28,17 @@ test('a window follows the time zone and the billing day', () => {
   assert.equal(windowAt('open', { zone: 'UTC', billingDay: 1 }, 0), null);
 });
 
+test('periods and years follow an anchor, and other windows do not', () => {
+  const calendar = { zone: 'Asia/Tokyo', billingDay: 1, anchor: Date.parse('2027-01-31T14:37Z') };
+  for (const [window, now, start, end] of [
+    ['billing_period', '2027-03-31T14:36Z', '2027-02-28T14:37Z', '2027-03-31T14:37Z'],
+    ['year', '2028-01-05T00:00Z', '2027-01-31T14:37Z', '2028-01-31T14:37Z'],
+    ['day', '2027-02-05T00:00Z', '2027-02-04T15:00Z', '2027-02-05T15:00Z'],
+  ]) {
+    assert.deepEqual(windowAt(window, calendar, Date.parse(now)), { start: Date.parse(start), end: Date.parse(end) }, window);
+  }
+});
+
 test('the curve ends at the exact count and leaves out usage before the window', () => {
   const history = [0, 1, 2].map((day) => ({ time_ms: day * DAY, units: 100 }));
   const points = cumulative({ start: DAY / 2, now: 2.5 * DAY, used: 240, step: DAY }, history);

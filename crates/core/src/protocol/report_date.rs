@@ -10,7 +10,8 @@ use crate::base::time::LedgerTime;
 use serde::{Deserialize, Serialize};
 
 /// The usage in one report comes from one quarter of an hour. Every time zone is a whole number of
-/// quarters away from UTC, so no hour, day or regular billing period begins inside one.
+/// quarters away from UTC, so no hour or day begins inside one. A period with a billing anchor can, and
+/// its usage is then told apart by the window of its `billing_period` quota.
 pub const QUARTER_MS: u64 = 15 * 60_000;
 
 /// When the usage of a report happened.

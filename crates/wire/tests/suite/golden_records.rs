@@ -352,6 +352,7 @@ fn billing_records() -> Vec<(RecordKey, Record)> {
     let tally = Tally {
         forgiven: 0,
         within_cap: 0,
+        is_kept: false,
         sizes: Default::default(),
         terms: Some(QuotaTerms {
             included: 1000,

@@ -13,6 +13,7 @@ mod edges;
 mod finance;
 mod invoices;
 mod large_catalog;
+mod lifecycle;
 mod monitoring;
 mod orders;
 mod receiver;

@@ -151,7 +151,7 @@ fn warn_of_unused_keys(statements: &[Statement], keys: &[String]) {
     for key in keys {
         let has_key = |it: &Statement| it.metadata.get(key).is_some_and(Option::is_some);
         if !statements.iter().any(has_key) {
-            warn(&format!(
+            warn(format!(
                 "no customer of these statements has the metadata `{key}`"
             ));
         }

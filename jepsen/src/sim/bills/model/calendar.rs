@@ -69,8 +69,10 @@ impl Date {
     /// Its first moment in UTC.
     fn time(self) -> Time {
         let leap_days = (self.year - 1969) / 4;
-        let months = (1..self.month).map(|month| Self { month, ..self }.days_of_month());
-        ((self.year - 1970) * 365 + leap_days + months.sum::<u64>() + self.day - 1) * DAY
+        let days_before = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334];
+        let month = usize::try_from(self.month - 1).expect("a year has twelve months");
+        let leap_day = u64::from(self.month > 2 && self.year.is_multiple_of(4));
+        ((self.year - 1970) * 365 + leap_days + days_before[month] + leap_day + self.day - 1) * DAY
     }
 
     fn days_of_month(self) -> u64 {

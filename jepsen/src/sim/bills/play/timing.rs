@@ -132,15 +132,22 @@ impl Player {
     }
 
     /// True if an edge that knows the terms of `known_at` cannot tell when the period ends that runs at
-    /// `time`. It then divides usage only by quarters of an hour.
+    /// `time`. It divides usage that counts in no `billing_period` quota only by quarters of an hour.
     fn is_blurred(&self, known_at: Time, time: Time) -> bool {
+        let caller = self.customer.caller;
         let quotas = self
             .customer
             .model
             .terms_at(known_at)
-            .quotas(self.customer.caller.license);
+            .quotas(caller.license);
+        let follows_period = |meter| {
+            let mut own = quotas
+                .iter()
+                .filter(|it| it.route.is_none_or(|it| it == caller.route));
+            own.any(|it| (it.meter, it.window) == (meter, Window::Period))
+        };
         !self.period_end(time).is_multiple_of(QUARTER)
-            && quotas.iter().all(|it| it.window != Window::Period)
+            && !["requests", "tokens"].into_iter().all(follows_period)
     }
 
     /// The first end of a window, or deadline, after a time.

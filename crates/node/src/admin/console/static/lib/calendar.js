@@ -3,7 +3,7 @@
 import { DAY_MS, HOUR_MS, MINUTE_MS } from './format.js';
 
 /**
- * @typedef {{ zone: string, billingDay: number }} Calendar
+ * @typedef {{ zone: string, billingDay: number, anchor?: number }} Calendar
  * @typedef {{ start: number, end: number }} Span
  */
 
@@ -34,17 +34,31 @@ function midnight(zone, year, month, day) {
 }
 
 /**
+ * The day and the time of an anchor in another month, all in UTC. A shorter month uses its last day.
+ * @type {(anchor: number, year: number, month: number) => number}
+ */
+function anchorIn(anchor, year, month) {
+  const lastDay = new Date(Date.UTC(year, month + 1, 0)).getUTCDate();
+  return Date.UTC(year, month, Math.min(new Date(anchor).getUTCDate(), lastDay)) + (anchor % DAY_MS);
+}
+
+/**
  * The window that contains `now`, or `null` for a quota that never resets.
  * @param {string} window A window as the API writes it, such as `month` or `15min`.
  * @param {Calendar} calendar
  * @param {number} now
  * @returns {Span | null}
  */
-export function windowAt(window, { zone, billingDay }, now) {
+export function windowAt(window, { zone, billingDay, anchor }, now) {
   const local = new Date(wallClock(now, zone));
   const [year, month, day] = [local.getUTCFullYear(), local.getUTCMonth(), local.getUTCDate()];
   /** @type {(start: (index: number) => number) => Span} */
   const span = (start) => (start(0) <= now ? { start: start(0), end: start(1) } : { start: start(-1), end: start(0) });
+  if (anchor !== undefined) {
+    const [utcYear, utcMonth] = [new Date(now).getUTCFullYear(), new Date(now).getUTCMonth()];
+    if (window === 'billing_period') return span((index) => anchorIn(anchor, utcYear, utcMonth + index));
+    if (window === 'year') return span((index) => anchorIn(anchor, utcYear + index, new Date(anchor).getUTCMonth()));
+  }
   switch (window) {
     case 'hour':
       return span((index) => now - (now % 1000) - (local.getTime() % HOUR_MS) + index * HOUR_MS);

@@ -30,6 +30,7 @@ export function calendarOf(customer, license) {
   return {
     zone: (license?.calendar.time_zone ?? customer.calendar.time_zone)?.name ?? 'UTC',
     billingDay: license?.calendar.billing_day ?? customer.calendar.billing_day ?? 1,
+    anchor: license?.terms.billing_anchor,
   };
 }
 

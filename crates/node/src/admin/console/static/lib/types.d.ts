@@ -18,7 +18,7 @@ export interface License {
   version: number | null;
   status: string;
   calendar: StatedCalendar;
-  terms: { expires?: number; seats?: number; overrides?: Record<string, { amount: Amount; until?: number }> };
+  terms: { expires?: number; billing_anchor?: number; seats?: number; overrides?: Record<string, { amount: Amount; until?: number }> };
   scheduled?: { at: number; plan: string | null; seats: number | null; unset_seats: boolean };
   warnings?: string[];
 }

@@ -45,10 +45,17 @@ export function changeLicense(subject, plans) {
       field('Plan', 'plan', { options: planOptions(plans), value: license.plan }),
       field('Status', 'status', { options: STATUS_OPTIONS, value: license.status })),
     onSwitchField(),
+    field('Billing period', 'period', {
+      options: [['keep', 'Go on with the running period'], ['new', 'Begin a new period now']],
+      hint: 'A new period has whole quotas, and renews each month at this time.',
+    }),
   ];
   // Only the fields that were edited are sent, so that a concurrent change of the other one stays.
-  edit(subject, { title: `Change ${license.id}`, about: 'Edges follow the change within a second.', fields }, ({ plan, status, on_switch }) => (
-    { ...(plan !== license.plan && { plan, plan_version: null, on_switch }), ...(status !== license.status && { status }) }));
+  edit(subject, { title: `Change ${license.id}`, about: 'Edges follow the change within a second.', fields }, ({ plan, status, on_switch, period }) => ({
+    ...(plan !== license.plan && { plan, plan_version: null, on_switch }),
+    ...(status !== license.status && { status }),
+    ...(period === 'new' && { new_period: true }),
+  }));
 }
 
 /** @type {(subject: Subject, plans: Plan[]) => void} */

@@ -52,7 +52,7 @@ export function licensePage(refresh, id) {
     const usage = shown
       ? await quotaUsage(shown, { licenses: await sharers(license, shown, plans, ledgerTime), now: ledgerTime, switcher })
       : await dailyUsage(license.id, ledgerTime);
-    const { expires } = license.terms;
+    const { expires, billing_anchor: anchor } = license.terms;
     const subject = { license, refresh };
     return [
       pageHeader({
@@ -61,7 +61,7 @@ export function licensePage(refresh, id) {
         status: licenseStatus(license),
         about: [
           `License ${license.id} · Plan ${plan.id}, ${license.version === null ? 'version' : 'pinned to version'} ${plan.version}`,
-          ` · Billing day ${calendarOf(customer, license).billingDay}`,
+          anchor === undefined ? ` · Billing day ${calendarOf(customer, license).billingDay}` : ` · Renews monthly from ${format.dateTime(anchor)}`,
           expires !== undefined && ` · Expires ${format.date(expires)}`,
         ],
         actions: [
