@@ -9,8 +9,10 @@ use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use tollgate_core::base::digest::hash64;
 use tollgate_core::base::hex;
+use tollgate_core::base::tagged::Tagged;
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::ledger::accounts::division::Beyond;
+use tollgate_core::ledger::accounts::tally::Tally;
 use tollgate_core::ledger::billing::amendment::{Amendment, Billable, BilledSoFar};
 use tollgate_core::ledger::billing::archive::ArchiveEntry;
 use tollgate_core::ledger::billing::late::LatePart;
@@ -26,10 +28,12 @@ use tollgate_core::ledger::billing::{Head, Settings};
 use tollgate_core::ledger::records::{Record, RecordKey};
 use tollgate_core::model::account::{Environment, Name};
 use tollgate_core::model::catalog::LicenseStatus;
+use tollgate_core::model::terms::LicenseTerms;
 use tollgate_core::model::window::Window;
-use tollgate_core::protocol::admin::Change;
+use tollgate_core::protocol::admin::{Change, Item};
 use tollgate_core::protocol::billing::{BillingChange, Part};
 use tollgate_core::protocol::credit::NewCredit;
+use tollgate_core::protocol::resources::ResourceItem;
 use tollgate_wire::codec;
 
 const BUDGET: usize = codec::budget(64 * 1024);
@@ -359,6 +363,29 @@ fn orders_and_the_terms_on_statements_keep_their_bytes() {
     expect_file![concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/testdata/billing_orders_and_terms.txt"
+    )]
+    .assert_eq(&lines.join("\n"));
+}
+
+#[test]
+fn new_periods_anchors_and_kept_counts_keep_their_bytes() {
+    let terms = LicenseTerms {
+        billing_anchor: Some(LedgerTime(1000)),
+        ..LicenseTerms::default()
+    };
+    let tally = Tally {
+        is_kept: true,
+        ..Tally::default()
+    };
+    let lines = [
+        bytes(&Item::from(ResourceItem::NewPeriod(name("l")))),
+        bytes(&Item::from(ResourceItem::ExpireAtPeriodEnd(name("l")))),
+        bytes(&Tagged(terms)),
+        bytes(&Tagged(tally)),
+    ];
+    expect_file![concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/testdata/billing_subscriptions.txt"
     )]
     .assert_eq(&lines.join("\n"));
 }
