@@ -120,15 +120,16 @@ fn customers_without_a_stripe_id_do_not_hold_up_the_others() {
     let dev = start();
     let (stripe, _) = connect(&dev, "stripe");
     // This makes 10,260 records.
+    let all = [meters(), vec!["requests".to_owned()]].concat();
     for _ in 0..180 {
         let key = new_key(&dev, "free");
-        for meters in meters().chunks(7) {
+        for meters in all.chunks(7) {
             let costs: Map<_, _> = meters.iter().map(|it| (it.clone(), json!(1))).collect();
             let report = json!({ "credential": key, "costs": costs });
             call(&dev, "/v1/report", &report);
         }
     }
-    await_requests(&dev, "free", 180 * 8);
+    await_requests(&dev, "free", 180);
     change(&dev, "usage seal");
     spend(&dev, 700);
     await_requests(&dev, "elm", 700);

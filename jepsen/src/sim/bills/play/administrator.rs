@@ -39,7 +39,11 @@ impl Player {
     }
 
     /// Makes a change, and returns the time that the audit log gives it.
-    pub(super) fn commit(&mut self, change: Change) -> Time {
+    pub(super) fn commit(&mut self, mut change: Change) -> Time {
+        // A node does this before it proposes a file.
+        if let Change::Apply { items } = &mut change {
+            self.cluster.ledger().choose_zone_rules(items);
+        }
         let before = self.cluster.world.raft.log.len();
         self.cluster.commit(change.clone());
         self.note_change();
@@ -263,6 +267,7 @@ impl Player {
     }
 
     pub(super) fn set_status(&mut self) {
+        self.await_quarter_of_ended_license();
         let (number, license) = self.pick_license();
         let status = match license.status {
             "active" => self
@@ -274,6 +279,7 @@ impl Player {
     }
 
     pub(super) fn resume(&mut self) {
+        self.await_quarter_of_ended_license();
         let (number, license) = self.pick_license();
         if !self.terms().is_in_use(number) {
             self.state(
@@ -290,6 +296,7 @@ impl Player {
     }
 
     pub(super) fn set_expiry(&mut self) {
+        self.await_quarter_of_ended_license();
         let (number, license) = self.pick_license();
         let expires = license.expires.is_none().then(|| self.draw_deadline(1000));
         self.state(number, License { expires, ..license }, OnSwitch::Keep, "");

@@ -218,6 +218,17 @@ impl Player {
         Some(Source::Edge)
     }
 
+    /// Waits for the next quarter of an hour if a cut-off edge has just admitted usage of a license that
+    /// has ended. That edge could not tell whether the usage came before or after the license was resumed.
+    pub(super) fn await_quarter_of_ended_license(&mut self) {
+        let last = self.outage.as_ref().and_then(|it| it.backlog.last());
+        if let Some((license, admitted)) = last.map(|it| (it.caller.license, it.admitted))
+            && !self.terms().is_in_use(license)
+        {
+            self.sleep_until(self.now().max(admitted + QUARTER + MINUTE));
+        }
+    }
+
     /// Draws a future time that is a multiple of `step`, and is often the end of the period.
     pub(super) fn draw_deadline(&mut self, step: u64) -> Time {
         let deadline = match self.rng.pick(&[0, 0, MINUTE, DAY, 40 * DAY]) {
