@@ -10,7 +10,8 @@ use crate::model::catalog::{LicenseStatus, Limit};
 use crate::model::timeline::Phase;
 use crate::protocol::admin::Item;
 use crate::protocol::item::{ItemView, LicenseView};
-use std::collections::BTreeMap;
+use crate::protocol::resources::ResourceItem;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most customers that the warnings of one change name.
 const WARNINGS_MAX: usize = 20;
@@ -20,6 +21,8 @@ const WARNINGS_MAX: usize = 20;
 struct StatedCustomer<'a> {
     calendar: Option<&'a StatedCalendar>,
     licenses: BTreeMap<&'a Name, LicenseView<'a>>,
+    /// Those of the licenses that begin a new period.
+    restarted: BTreeSet<&'a Name>,
 }
 
 impl Catalog {
@@ -44,12 +47,19 @@ impl Catalog {
                     let customer = customers.entry(license.customer.clone()).or_default();
                     customer.licenses.insert(license.id, license);
                 }
+                ItemView::Resource(ResourceItem::NewPeriod(id)) => {
+                    if let Some(license) = self.licenses.get(id) {
+                        let customer = customers.entry(license.customer.clone()).or_default();
+                        customer.restarted.insert(id);
+                    }
+                }
                 _ => {}
             }
         }
         customers.retain(|id, stated| {
             let mut licenses = stated.licenses.values();
             self.has_calendar_records(id)
+                || !stated.restarted.is_empty()
                 || licenses.any(|it| !is_default(it.calendar) || it.terms.billing_anchor.is_some())
         });
         let warnings = customers.iter().filter_map(|(id, stated)| {
@@ -102,10 +112,9 @@ impl Catalog {
         (kept.map(|it| (&it.id, &it.calendar, self.license_terms(it.id.as_str()))))
             .chain(written.map(|it| (it.id, it.calendar, it.terms)))
             .map(|(id, own, terms)| {
-                (
-                    id.clone(),
-                    phase_of(own, inherited).anchored(terms.billing_anchor),
-                )
+                let begun = stated.restarted.contains(id).then(|| now.whole_second());
+                let anchor = terms.billing_anchor.or(begun);
+                (id.clone(), phase_of(own, inherited).anchored(anchor))
             })
             .collect()
     }

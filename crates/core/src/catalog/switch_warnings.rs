@@ -26,7 +26,7 @@ impl Catalog {
     ) -> Vec<String> {
         let (mut plans, mut licenses, mut schedules) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let mut edits_plan = false;
+        let (mut edits_plan, conversions) = (false, self.conversions(items));
         for (at, item) in earlier.iter().chain(items).enumerate() {
             match item.view() {
                 ItemView::Plan(it) => {
@@ -90,7 +90,7 @@ impl Catalog {
                 true => lower_amounts(&kept(after), after, now),
                 false => lower_amounts(terms, after, now),
             };
-            if !switches {
+            if !switches && !conversions.contains_key(id) {
                 let known = lower_amounts(terms, self.plan_view(plan, version), now);
                 found.retain(|warning| !known.contains(warning));
             }
@@ -120,47 +120,14 @@ impl Catalog {
                     "it is still scheduled to move to plan {plan} at {}. Cancel that change if it no \
                      longer applies", schedule.due));
             }
+            if let Some(Some(expires)) = conversions.get(id) {
+                found.push(format!(
+                    "it still expires at {expires}. Remove `expires` if it is to go on"
+                ));
+            }
             warnings.extend(found.iter().map(|text| format!("license[{id}]: {text}")));
         }
         bounded(warnings)
-    }
-
-    /// Warns of each license that a file would move back to the plan that it left last. That happens when
-    /// the plan was changed by a command or a schedule, and the file was not updated. It also warns if a
-    /// file would remove a billing anchor.
-    #[must_use]
-    pub fn reversal_warnings(&self, items: &[Item]) -> Vec<String> {
-        let warning = |item: &Item| {
-            let ItemView::License(stated) = item.view() else {
-                return None;
-            };
-            let stored = self.licenses.get(stated.id)?;
-            let left = stored.former_plans.last()?;
-            (stored.plan != *stated.plan && left.plan.0 == *stated.plan).then(|| {
-                format!(
-                    "license[{}]: the file moves it from plan {} back to {}, which it left at {}. \
-                     Update the file if that is not intended",
-                    stated.id, stored.plan, stated.plan, left.left_at
-                )
-            })
-        };
-        let of_anchor = |item: &Item| {
-            let ItemView::License(stated) = item.view() else {
-                return None;
-            };
-            let anchor = self.license_terms(stated.id.as_str()).billing_anchor?;
-            stated.terms.billing_anchor.is_none().then(|| {
-                format!(
-                    "license[{}]: the file removes its billing anchor, so its periods will follow its \
-                     billing day again. To keep them, add billing_anchor = \"{anchor}\"",
-                    stated.id
-                )
-            })
-        };
-        let warnings = items
-            .iter()
-            .flat_map(|item| [warning(item), of_anchor(item)]);
-        bounded(warnings.flatten().collect())
     }
 
     fn plan_view(&self, id: &Name, version: Option<u32>) -> Option<PlanView<'_>> {
@@ -173,7 +140,7 @@ impl Catalog {
     }
 }
 
-fn bounded(mut warnings: Vec<String>) -> Vec<String> {
+pub(super) fn bounded(mut warnings: Vec<String>) -> Vec<String> {
     let more = warnings.len().saturating_sub(WARNINGS_MAX);
     warnings.truncate(WARNINGS_MAX);
     warnings.extend((more > 0).then(|| format!("and {more} more about other licenses")));

@@ -13,6 +13,7 @@ const CONVERTED: &str = "2079-12-20";
 
 const PLANS: &str = r#"plan = [
   { id = "capped", limit = [{ name = "calls", quota = 100, window = "billing_period", overage = "bill", overage_cap = 50 }] },
+  { id = "smaller", limit = [{ name = "calls", quota = 10, window = "billing_period" }] },
   { id = "daily", limit = [{ name = "daily", quota = 50, window = "day", overage = "bill" }] },
   { id = "annual", limit = [{ name = "yearly", quota = 50, window = "year", overage = "bill" }] },
   { id = "calendar", limit = [{ name = "calls", quota = 100, window = "month", overage = "bill" }] },
@@ -38,8 +39,14 @@ const LICENSES: &[(&str, &str, &str)] = &[
     ("leaving", "small", "time_zone = 'Europe/Berlin'"),
     ("probe", "large", ""),
     ("prorated", "large", ""),
+    ("replaced", "small", "status = 'trialing'"),
     ("starter", "pro", "billing_day = 15"),
-    ("trial", "small", "status = 'trialing'"),
+    (
+        "trial",
+        "small",
+        "status = 'trialing'\nexpires = '2079-12-25'",
+    ),
+    ("two-licenses", "small", "status = 'trialing'"),
     ("wallet", "wallet", ""),
 ];
 
@@ -66,11 +73,15 @@ fn the_bill_is_right_when_subscriptions_begin_convert_and_end() {
         ("daily", 50),
         ("expiring", 20),
         ("free", 80),
+        ("replaced", 95),
         ("trial", 95),
+        ("two-licenses", 95),
     ]);
 
     pass_time(&mut seller, -12 * DAY_S + 14 * HOUR_S + 37 * 60);
     conversions_begin_a_period_with_a_whole_quota(&mut seller);
+    a_quota_per_customer_follows_the_new_subscription(&mut seller);
+    changes_that_undo_a_conversion_or_a_notice_are_warned_of(&seller);
     seller.report("starter", 900_000, &Value::Null);
     for _ in 0..4 {
         seller.report("daily", 40, &json!("2079-12-03T12:00:00Z"));
@@ -78,7 +89,13 @@ fn the_bill_is_right_when_subscriptions_begin_convert_and_end() {
 
     pass_time(&mut seller, DAY_S + HOUR_S);
     seller.report("starter", 90_000, &Value::Null);
-    seller.spend(&[("annual", 50), ("free", 100)]);
+    seller.spend(&[
+        ("annual", 50),
+        ("free", 100),
+        ("replacement", 30),
+        ("trial", 25),
+        ("two-licenses", 30),
+    ]);
     statements_end_with_their_licenses(&seller);
     assert_eq!(
         seller.bills(),
@@ -93,10 +110,14 @@ fn the_bill_is_right_when_subscriptions_begin_convert_and_end() {
             "free 2079-12-20 small 100+0+0+80",
             "late 2079-12 hard-small 300+0+100+0",
             "prorated 2079-12 hard-small 100+0+0+0",
+            "replaced 2079-12 small 95+0+0+0",
+            "replacement 2079-12 small 100+0+0+5",
             "starter 2079-11 pro 900000+0+0+0",
             "starter 2079-12 pro 990000+0+0+0",
             "trial 2079-12 small 95+0+0+0",
-            "trial 2079-12-20 small 75+0+0+0",
+            "trial 2079-12-20 small 100+0+0+0",
+            "two-licenses 2079-12 small 95+0+0+0",
+            "two-licenses 2079-12-20 small 100+0+0+5",
             "wallet 2079-12 wallet 0+1500+800+0",
         ]
     );
@@ -211,11 +232,12 @@ fn a_better_plan_ends_an_override(seller: &mut Seller) {
 
 fn conversions_begin_a_period_with_a_whole_quota(seller: &mut Seller) {
     seller.change("license update trial --status active --new-period");
-    change(
-        seller,
-        "license update free --plan small --new-period --billing-anchor 2079-12-20T14:37:00Z",
-    );
+    let subscribe =
+        "license update free --plan small --new-period --billing-anchor 2079-12-20T14:37:00Z";
+    change(seller, subscribe);
     seller.spend(&[("free", 80), ("trial", 75)]);
+    // A billing system can send its message twice.
+    seller.read(&format!("{subscribe} --reason again"));
     for license in ["free", "trial"] {
         let [before, after] = [DECEMBER, CONVERTED].map(|period| seller.statement(license, period));
         assert_eq!(before["end_ms"], after["start_ms"]);
@@ -224,6 +246,48 @@ fn conversions_begin_a_period_with_a_whole_quota(seller: &mut Seller) {
     assert_eq!(
         seller.statement("free", CONVERTED)["segments"][0]["to"],
         "2080-01-20T14:37:00Z"
+    );
+}
+
+fn a_quota_per_customer_follows_the_new_subscription(seller: &mut Seller) {
+    seller.change("license create unused --customer two-licenses --plan smaller");
+    let converted = seller.change("license update two-licenses --status active --new-period");
+    assert!(
+        converted["warnings"]
+            .to_string()
+            .contains("different billing periods"),
+        "{converted}"
+    );
+
+    seller.change("license create replacement --billing-anchor 2079-12-20T14:37:00Z --customer replaced --plan small");
+    seller.change("license update replaced --status cancelled");
+    let key = change(seller, "key create --license replacement");
+    seller
+        .credentials
+        .insert("replacement", key["credential"].clone());
+    seller.spend(&[("replacement", 75), ("two-licenses", 75)]);
+}
+
+fn changes_that_undo_a_conversion_or_a_notice_are_warned_of(seller: &Seller) {
+    let file = "license = [{ id = 'trial', customer = 'trial', plan = 'small', status = 'trialing' }, \
+                { id = 'leaving', customer = 'leaving', plan = 'small' }]";
+    std::fs::write(seller.cluster.dir().join("old.toml"), file).unwrap();
+    let warnings = seller
+        .cluster
+        .when_available("apply -f old.toml --dry-run --reason test")
+        .err();
+    for words in [
+        "removes its billing anchor",
+        "active license a trial",
+        "removes its expiry",
+    ] {
+        assert!(warnings.contains(words), "{warnings}");
+    }
+    seller.change("license update probe --status trialing --expires 2080-06-01");
+    let converted = seller.change("license update probe --status active");
+    assert!(
+        converted["warnings"].to_string().contains("still expires"),
+        "{converted}"
     );
 }
 

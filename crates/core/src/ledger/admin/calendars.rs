@@ -140,7 +140,7 @@ impl AdminLayer {
         let mut records = self.records_of_licenses(id, changed, is_new);
         let mut record = self.updated(owner, is_new);
         let mut expires = None;
-        if let Some(license) = self.license_to_follow(customer) {
+        if let Some(license) = self.license_to_follow(customer, restarted) {
             let stored = catalog.timeline(Owner::License(license));
             let updated = records.get(&Owner::License(license).key());
             let periods = updated.map_or(&*stored, |it| &it.periods);
@@ -148,10 +148,12 @@ impl AdminLayer {
                 .licenses_of(id)
                 .filter(|it| !created.contains(&it.id));
             let end = periods.end_of_period(now);
+            let is_new_subscription = (created.contains(&license.id)
+                && !older.any(|it| catalog.shares_periods(it, now)))
+                || (catalog.anchor_of(Owner::License(license)).is_some()
+                    && record.follows.as_ref() != Some(&license.id));
             let mut begins_now = restarted.contains(&license.id)
-                || (created.contains(&license.id)
-                    && !older.any(|it| catalog.shares_periods(it, now))
-                    && record.periods.end_of_period(now) != end);
+                || (is_new_subscription && record.periods.end_of_period(now) != end);
             planted!(new_period_keeps_the_count, {
                 begins_now &= restarted.is_empty();
             });
@@ -252,7 +254,11 @@ impl AdminLayer {
     }
 
     /// The license whose periods the `billing_period` quotas of a customer follow.
-    fn license_to_follow(&self, customer: &Customer) -> Option<&License> {
+    fn license_to_follow(
+        &self,
+        customer: &Customer,
+        restarted: &BTreeSet<Name>,
+    ) -> Option<&License> {
         let (catalog, now) = (&self.catalog, self.time());
         let own = catalog.stated_calendar(Owner::Customer(customer));
         let record = catalog.calendar_record(&Owner::Customer(customer).key());
@@ -261,7 +267,16 @@ impl AdminLayer {
             let is_over = catalog.is_over(it, now);
             let differs = !catalog.stated_periods(Owner::License(it)).agrees_with(&own);
             let (shares, is_followed) = (catalog.shares_periods(it, now), followed == Some(&it.id));
-            (is_over, !shares, is_over || differs, !is_followed)
+            let has_anchor = !is_over && catalog.anchor_of(Owner::License(it)).is_some();
+            let (restarts, is_apart) = (restarted.contains(&it.id), is_over || differs);
+            (
+                is_over,
+                !shares,
+                !restarts,
+                !has_anchor,
+                is_apart && !has_anchor,
+                !is_followed,
+            )
         })
     }
 

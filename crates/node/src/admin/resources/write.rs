@@ -142,6 +142,10 @@ fn patched(resource: &Resource, mut entry: Value, patch: &Value) -> Value {
     if patch["new_period"] == true || !patch["billing_day"].is_null() {
         entry["billing_anchor"] = Value::Null;
     }
+    // The expiry of a trial would cut its first paid period short.
+    if patch["new_period"] == true && patch["status"] == "active" && entry["status"] == "trialing" {
+        entry["expires"] = Value::Null;
+    }
     for (field, value) in patch.as_object().into_iter().flatten() {
         // In a file, these fields stay as they are if they are left out, so their defaults are stated.
         entry[field] = match (field.as_str(), value) {
@@ -230,6 +234,7 @@ fn next_attempt(
     let checked = file.validate().map_err(invalid)?;
     let mut items = checked.into_items(|sha256| pepper.mac(sha256));
     ledger.choose_zone_rules(&mut items);
+    catalog.drop_repeated_new_periods(&mut items, ledger.time());
     let guard = Guard {
         request,
         revision: catalog.revision(),

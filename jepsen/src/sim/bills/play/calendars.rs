@@ -2,7 +2,7 @@
 
 use super::setup::draw_calendar;
 use super::{PLANS, Player, files};
-use crate::sim::bills::model::{Calendar, DAY, Event, HOUR, License, OnSwitch};
+use crate::sim::bills::model::{Calendar, DAY, Event, HOUR, License, MINUTE, OnSwitch};
 use crate::sim::cluster::items_of;
 use tollgate_core::protocol::admin::Change;
 use tollgate_core::protocol::resources::{Guard, ResourceItem};
@@ -73,6 +73,10 @@ impl Player {
 
     /// Begins a new period. The caller's license often becomes active on another plan with it.
     pub(super) fn begin_period(&mut self) {
+        // Late usage of the period before goes to the statement that is open when it arrives.
+        if self.now() < self.customer.model.period(self.now()).0 + MINUTE {
+            self.await_usage();
+        }
         if !self.may_change_calendar() {
             return;
         }

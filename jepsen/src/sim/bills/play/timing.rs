@@ -198,8 +198,13 @@ impl Player {
             let margin = error + QUARTER;
             let is_blurred = self.is_blurred(outage.since, now - margin)
                 && self.period_end(now - margin) < now + margin;
-            let is_certain =
-                is_in_order && !is_blurred && self.boundary_after(now - error) > now + error;
+            let (model, license) = (&self.customer.model, self.customer.caller.license);
+            let is_in_use = |time| model.terms_at(time).is_in_use(license);
+            let is_just_resumed = is_in_use(now) && !is_in_use(now - error);
+            let is_certain = is_in_order
+                && !is_blurred
+                && !is_just_resumed
+                && self.boundary_after(now - error) > now + error;
             return is_certain.then_some(Source::CutOffEdge(outage.since));
         }
         self.await_news();
