@@ -165,12 +165,29 @@ impl<'a> Bills<'a> {
         late.map(units).sum()
     }
 
+    /// The units that the customer was admitted in a span of time. An earlier statement has those that an
+    /// edge admitted after the license's end.
+    fn requested(&self, (start, end): (Time, Time), meter: &str) -> u64 {
+        let costs = self.history.iter().filter_map(|(_, event)| match event {
+            Event::Usage(it) if !it.caller.is_test && (start..end).contains(&it.admitted) => {
+                Some(&it.costs)
+            }
+            _ => None,
+        });
+        costs
+            .flatten()
+            .filter(|it| it.0 == meter)
+            .map(|it| it.1)
+            .sum()
+    }
+
     /// Rule 1: under `billing_period` quotas, overage needs more units than a quota of that period.
     fn bills_within_allowance(&self, name: &str, statement: &Statement, meter: &str) -> bool {
         let mut billing = self.quotas(meter).filter(|it| it.overage == "bill");
         let applies = self.is_template || billing.all(|it| it.window == Window::Period);
         let own = self.of_period(name).filter_map(|it| it.meters.get(meter));
-        let used = own.map(units).sum::<u64>() + self.late_units(name, meter);
+        let billed = own.map(units).sum::<u64>() + self.late_units(name, meter);
+        let used = billed.max(self.requested(statement.bounds, meter));
         let segments = self.of_period(name).flat_map(|it| &it.segments);
         let mut sizes = segments
             .flat_map(|it| self.sizes(it, meter))

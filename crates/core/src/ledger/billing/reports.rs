@@ -58,7 +58,7 @@ impl BillingLayer {
         let admitted = self.booking_time(Some(item.admitted));
         let mut period = self.period_at(license, admitted);
         let start = period.as_ref().map_or(LedgerTime(0), |it| it.start);
-        let last = self.end_before(license, admitted, period.as_ref());
+        let last = self.end_before(license, period.as_ref());
         if let Some(last) = last.or_else(|| self.before_cut(&item, admitted, start)) {
             item.to_mut().admitted = last;
             period = self.period_at(license, last);
@@ -66,16 +66,12 @@ impl BillingLayer {
         self.post_item(session, &item, period.map_or(LedgerTime(0), |it| it.start));
     }
 
-    /// The last moment up to `time` at which a license could be used, if that was before this period. An
-    /// edge that missed the license's end has admitted the usage, and the period gets no statement for it.
-    fn end_before(
-        &self,
-        license: &Name,
-        time: LedgerTime,
-        period: Option<&BillingPeriod>,
-    ) -> Option<LedgerTime> {
-        let start = period.filter(|_| self.follows(Rule::LicenseEnds))?.start;
-        Some(self.catalog.last_in_use(license, time)).filter(|last| *last < start)
+    /// The last moment at which a license could be used before a period, if it could not be used in that
+    /// period. An edge that missed the license's end has admitted usage, and the period gets no statement for it.
+    fn end_before(&self, license: &Name, period: Option<&BillingPeriod>) -> Option<LedgerTime> {
+        let period = period.filter(|_| self.follows(Rule::LicenseEnds))?;
+        let latest = LedgerTime(period.end.0.saturating_sub(1)).min(self.time().max(period.start));
+        Some(self.catalog.last_in_use(license, latest)).filter(|last| *last < period.start)
     }
 
     /// The last moment before `start`, if a period was begun at once then and an item belongs to the one
@@ -117,7 +113,7 @@ impl BillingLayer {
         for line in usage {
             let happened = happened.max(self.catalog.created_at(&line.license));
             let period = self.period_at(&line.license, happened);
-            let last = self.end_before(&line.license, happened, period.as_ref());
+            let last = self.end_before(&line.license, period.as_ref());
             let happened = last.unwrap_or(happened);
             let state = self.follows(Rule::CatalogHistory).then(|| {
                 self.catalog
@@ -161,7 +157,8 @@ impl BillingLayer {
                 .is_none()
                 .then(|| view(at_edge?).quota_terms(&line.account))
                 .flatten();
-            let has_ended = ended.is_some() || self.was_cut_short(&line.account, state.since);
+            let has_ended =
+                ended.is_some() || self.was_cut_short(&line.account, state.since, happened);
             let terms = terms.or(ended);
             Counted {
                 line,
@@ -186,16 +183,24 @@ impl BillingLayer {
         self.post_usage(session, line, happened, (Some(state), Some(beyond)));
     }
 
-    /// True if an account's period or year was ended by a change of its license at `changed`.
-    fn was_cut_short(&self, account: &AccountId, changed: LedgerTime) -> bool {
-        self.follows(Rule::Anchors)
-            && self
-                .account(account)
-                .is_some_and(|row| row.ends_at == changed)
-            && matches!(
-                account.parts().window.window(),
-                Window::BillingPeriod | Window::Year
-            )
+    /// True if an edge has counted in a period or year whose end it had not heard of. Either a change of the
+    /// license at `changed` ended it, or it is a year that a new anchor ended well before `happened`.
+    fn was_cut_short(
+        &self,
+        account: &AccountId,
+        changed: LedgerTime,
+        happened: LedgerTime,
+    ) -> bool {
+        let row = self
+            .account(account)
+            .filter(|_| self.follows(Rule::Anchors));
+        row.is_some_and(|row| match account.parts().window.window() {
+            Window::BillingPeriod => row.ends_at == changed,
+            Window::Year => {
+                row.ends_at == changed || happened.since_ms(row.ends_at) >= CUT_HEARD_MS
+            }
+            _ => false,
+        })
     }
 
     /// True for the usage of the plain rate limiter, which counts in its quota and nowhere else.

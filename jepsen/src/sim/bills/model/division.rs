@@ -62,8 +62,8 @@ impl Model {
             Source::CutOffEdge(since) => since,
             Source::Edge | Source::Report => usage.admitted,
         };
-        // A period that begins after the license's end gets no usage.
-        let last = self.report_date(license, usage.admitted);
+        // A period in which the license could not be used gets no usage.
+        let last = self.report_date(license, now.min(self.period(usage.admitted).1 - 1));
         let date = if last < self.period(usage.admitted).0 {
             last
         } else {

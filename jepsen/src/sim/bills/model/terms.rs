@@ -276,14 +276,16 @@ impl Model {
         self.terms.push(after);
     }
 
-    /// True if another license has or ever had this quota per customer.
+    /// True if another license is or was on a plan that has this quota per customer in any version.
     fn was_shared(&self, license: usize, quota: &Quota) -> bool {
-        let has = |terms: &Terms| {
-            terms
-                .licenses
-                .keys()
-                .any(|it| *it != license && terms.own(*it, quota).is_some())
+        let plans = &self.terms_at(Time::MAX).plans;
+        let has = |plan| {
+            plans[plan]
+                .iter()
+                .flatten()
+                .any(|it| it.name == quota.name && !it.is_shadow)
         };
-        quota.per == "customer" && self.terms.iter().any(has)
+        let mut others = self.terms.iter().flat_map(|it| &it.licenses);
+        quota.per == "customer" && others.any(|(number, it)| *number != license && has(&it.plan))
     }
 }

@@ -267,7 +267,6 @@ impl Player {
     }
 
     pub(super) fn set_status(&mut self) {
-        self.await_quarter_of_ended_license();
         let (number, license) = self.pick_license();
         let status = match license.status {
             "active" => self
@@ -279,7 +278,6 @@ impl Player {
     }
 
     pub(super) fn resume(&mut self) {
-        self.await_quarter_of_ended_license();
         let (number, license) = self.pick_license();
         if !self.terms().is_in_use(number) {
             self.state(
@@ -296,7 +294,6 @@ impl Player {
     }
 
     pub(super) fn set_expiry(&mut self) {
-        self.await_quarter_of_ended_license();
         let (number, license) = self.pick_license();
         let expires = license.expires.is_none().then(|| self.draw_deadline(1000));
         self.state(number, License { expires, ..license }, OnSwitch::Keep, "");

@@ -198,12 +198,13 @@ impl Player {
             let margin = error + QUARTER;
             let is_blurred = self.is_blurred(outage.since, now - margin)
                 && self.period_end(now - margin) < now + margin;
-            let (model, license) = (&self.customer.model, self.customer.caller.license);
-            let is_in_use = |time| model.terms_at(time).is_in_use(license);
-            let is_just_resumed = is_in_use(now) && !is_in_use(now - error);
+            // The edge has not heard of a year that a change of the anchor begins.
+            let year = self.customer.model.window(Window::Year, None, outage.since);
+            let is_year_unknown =
+                self.setup.has(Window::Year) && year.1 <= now && year.1 - year.0 < 365 * DAY;
             let is_certain = is_in_order
                 && !is_blurred
-                && !is_just_resumed
+                && !is_year_unknown
                 && self.boundary_after(now - error) > now + error;
             return is_certain.then_some(Source::CutOffEdge(outage.since));
         }
@@ -223,22 +224,16 @@ impl Player {
         Some(Source::Edge)
     }
 
-    /// Waits for the next quarter of an hour if a cut-off edge has just admitted usage of a license that
-    /// has ended. That edge could not tell whether the usage came before or after the license was resumed.
-    pub(super) fn await_quarter_of_ended_license(&mut self) {
-        let last = self.outage.as_ref().and_then(|it| it.backlog.last());
-        if let Some((license, admitted)) = last.map(|it| (it.caller.license, it.admitted))
-            && !self.terms().is_in_use(license)
-        {
-            self.sleep_until(self.now().max(admitted + QUARTER + MINUTE));
-        }
-    }
-
     /// Draws a future time that is a multiple of `step`, and is often the end of the period.
     pub(super) fn draw_deadline(&mut self, step: u64) -> Time {
+        // The clock of a cut-off edge may have dated its usage this far ahead.
+        let drift = self
+            .outage
+            .as_ref()
+            .map_or(0, |it| (self.now() - it.since) / 50);
         let deadline = match self.rng.pick(&[0, 0, MINUTE, DAY, 40 * DAY]) {
             0 => self.period_end(self.now()),
-            most => self.healthy_at() + ARRIVAL_MS + self.rng.below(most),
+            most => self.healthy_at() + ARRIVAL_MS + drift + self.rng.below(most),
         };
         self.note_deadline(deadline.next_multiple_of(step))
     }
