@@ -68,7 +68,7 @@ records! {
     terms::Meter => Meter { id, unit };
     routes::Route => Route {
         id, pattern, public, scopes, feature, cost, reserve, measure, charge_on,
-    } + { llm, when_short };
+    } + { llm, when_short, model, text_fields };
     identity::ProviderRecord => IdentityProvider {
         id, issuer, audience, jwks_url, client_claim, introspection_url, algorithms, scope_claims,
     };

@@ -69,6 +69,11 @@ impl Problem {
         self
     }
 
+    /// Adds a sentence to the detail.
+    pub fn add_detail(&mut self, sentence: &str) {
+        self.0.detail.extend([" ", sentence]);
+    }
+
     /// The headers that are sent with the problem, such as `Retry-After`.
     pub fn headers_mut(&mut self) -> &mut HeaderMap {
         &mut self.0.headers

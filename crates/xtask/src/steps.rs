@@ -369,7 +369,7 @@ pub(crate) const FULL: &[Step] = &[
     },
     Step {
         name: "llm-sdks",
-        shows: "the statement equals the usage that real SDKs saw from llama.cpp (needs `cargo xtask setup llama`)",
+        shows: "the statement equals the usage that real SDKs saw from llama.cpp, and their conversations stay valid (needs `cargo xtask setup llama`)",
         args: &[
             "test",
             "--workspace",

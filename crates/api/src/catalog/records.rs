@@ -410,6 +410,12 @@ pub struct Route {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(value_type = Option<String>)]
     pub when_short: Option<WhenShort>,
+    /// The model of all its requests, if the path chooses it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub model: Option<String>,
+    /// The members of a request that are known to make the server add no input.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub text_fields: Vec<String>,
 }
 
 /// All models.

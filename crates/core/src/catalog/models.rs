@@ -4,6 +4,7 @@ use super::Catalog;
 use crate::base::tagged::Tagged;
 use crate::model::account::Name;
 use crate::model::llm::{LlmRoute, Model};
+use crate::protocol::needs::{protocol_of_llm_route, protocol_of_model};
 use std::sync::Arc;
 
 impl Catalog {
@@ -18,8 +19,22 @@ impl Catalog {
 
     /// How a route is metered by tokens, if it is.
     #[must_use]
-    pub fn llm_route(&self, id: &Name) -> Option<LlmRoute> {
-        self.licensing.llm_routes.get(id).map(|llm| llm.0)
+    pub fn llm_route(&self, id: &Name) -> Option<&LlmRoute> {
+        self.licensing.llm_routes.get(id).map(|llm| &llm.0)
+    }
+
+    /// The oldest edge protocol that can meter the routes by their tokens, or 0 if no route is metered so.
+    #[must_use]
+    pub fn llm_protocol(&self) -> u16 {
+        let routes = self
+            .licensing
+            .llm_routes
+            .iter()
+            .map(|(_, it)| protocol_of_llm_route(&it.0));
+        let models = self.models().map(|it| protocol_of_model(it));
+        routes
+            .max()
+            .map_or(0, |protocol| models.fold(protocol, u16::max))
     }
 
     /// True if some route is metered by tokens.

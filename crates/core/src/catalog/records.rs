@@ -270,7 +270,11 @@ impl Catalog {
                 let found = self.licensing.routes.get(id);
                 found.cloned().map(CatalogRecord::Route)
             }
-            CatalogKey::LlmRoute(id) => self.llm_route(id).map(Tagged).map(CatalogRecord::LlmRoute),
+            CatalogKey::LlmRoute(id) => self
+                .llm_route(id)
+                .cloned()
+                .map(Tagged)
+                .map(CatalogRecord::LlmRoute),
             CatalogKey::Model(id) => self
                 .licensing
                 .models

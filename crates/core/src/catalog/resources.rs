@@ -143,8 +143,8 @@ impl Catalog {
             return Cow::Borrowed(items);
         }
         let others = self.routes().filter(|route| !stated.contains(&&route.id));
-        let others =
-            others.map(|route| Item::of_route(Route::clone(route), self.llm_route(&route.id)));
+        let others = others
+            .map(|route| Item::of_route(Route::clone(route), self.llm_route(&route.id).cloned()));
         others.chain(items.iter().cloned()).collect()
     }
 }

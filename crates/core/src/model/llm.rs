@@ -1,6 +1,7 @@
 //! The models of an LLM API, what their tokens cost, and the routes that are metered by tokens.
 //!
-//! These records need cluster version 4 and edge protocol 4, and are stored in the tagged encoding.
+//! These records need cluster version 4 and edge protocol 4, and are stored in the tagged encoding. Some
+//! of their fields need version 5 of both.
 
 use crate::base::ids::Units;
 use crate::base::tagged::is_default;
@@ -17,6 +18,8 @@ pub const MODELS_MAX: usize = 2000;
 pub const MODEL_NAME_BYTES_MAX: usize = 256;
 /// The largest `context` and `max_output`.
 pub const TOKENS_MAX: u64 = 1_000_000_000;
+/// The most surcharges of a model.
+pub const SURCHARGES_MAX: usize = 16;
 /// The id of the model that stands for every name that no other has.
 pub const ANY_MODEL: &str = "*";
 
@@ -43,6 +46,28 @@ pub struct Model {
     pub limit_field: Option<String>,
     /// What its tokens cost, by meter.
     pub cost: BTreeMap<Name, Prices>,
+    /// The most tokens of one image. This and the next fields need version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image_tokens: Option<u64>,
+    /// The prices that replace `cost` for some requests.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub surcharges: Vec<Surcharge>,
+    /// True if its server refuses the field `stream_options`, and reports the usage of a stream anyway.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub omits_stream_options: bool,
+}
+
+/// Other prices for the requests that meet all of its conditions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Surcharge {
+    /// The input must have more tokens than this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub above_input: Option<u64>,
+    /// The request must be served in this tier.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub service_tier: Option<String>,
+    /// The prices, by meter. Other meters keep the model's own.
+    pub cost: BTreeMap<Name, Prices>,
 }
 
 /// What each kind of token costs on one meter.
@@ -56,6 +81,9 @@ pub struct Prices {
     pub cache_write: Price,
     /// An output token, including one of reasoning.
     pub output: Price,
+    /// An input token that was written to a cache for an hour, if that has its own price. It needs version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cache_write_1h: Option<Price>,
 }
 
 /// The cost of a token in millionths of a unit. It is stored as a decimal string, which the audit log shows.
@@ -66,6 +94,13 @@ pub struct Price(u64);
 impl Price {
     /// What a price may be, for messages.
     pub const EXPECTED: &str = "a number from 0 to 1000000 with at most six decimals";
+
+    /// This price, changed in the proportion in which `from` changes to `to`, and rounded down.
+    pub(crate) fn scaled(self, from: Self, to: Self) -> Self {
+        let scaled = millionths(self, to.0).checked_div(from.0.into());
+        let scaled = scaled.map_or(self.0, |it| u64::try_from(it).unwrap_or(u64::MAX));
+        Self(scaled.min(SCALE * SCALE))
+    }
 }
 
 impl TryFrom<String> for Price {
@@ -103,56 +138,115 @@ pub struct TokenCounts {
     pub cache_write: u64,
     /// See [`Prices::output`].
     pub output: u64,
+    /// See [`Prices::cache_write_1h`].
+    pub cache_write_1h: u64,
+}
+
+impl TokenCounts {
+    /// The tokens of the input, whether or not a cache was involved.
+    #[must_use]
+    pub fn all_input(self) -> u64 {
+        let cached = [self.cached_input, self.cache_write, self.cache_write_1h];
+        cached.into_iter().fold(self.input, u64::saturating_add)
+    }
 }
 
 fn millionths(price: Price, tokens: u64) -> u128 {
     u128::from(price.0).saturating_mul(tokens.into())
 }
 
-/// Adds the products exactly, and rounds the sum up to whole units.
-fn total<const N: usize>(parts: [(Price, u64); N]) -> Units {
-    let products = parts
-        .into_iter()
-        .map(|(price, tokens)| millionths(price, tokens));
-    let units = products
-        .fold(0, u128::saturating_add)
-        .div_ceil(SCALE.into());
-    Units::try_from(units).map_or(QUOTA_MAX, |units| units.min(QUOTA_MAX))
+/// A cost in millionths of a unit. Costs are added exactly, and their sum is rounded once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ExactCost(u128);
+
+impl ExactCost {
+    fn of<const N: usize>(parts: [(Price, u64); N]) -> Self {
+        let products = parts.map(|(price, tokens)| Self(millionths(price, tokens)));
+        products.into_iter().sum()
+    }
+
+    /// The cost, rounded up to whole units.
+    #[must_use]
+    pub fn units(self) -> Units {
+        Units::try_from(self.0.div_ceil(SCALE.into())).map_or(QUOTA_MAX, |it| it.min(QUOTA_MAX))
+    }
+}
+
+impl std::iter::Sum for ExactCost {
+    fn sum<I: Iterator<Item = Self>>(costs: I) -> Self {
+        Self(costs.map(|it| it.0).fold(0, u128::saturating_add))
+    }
 }
 
 impl Prices {
-    /// What these tokens cost.
-    #[must_use]
-    pub fn cost(&self, tokens: TokenCounts) -> Units {
-        total([
+    fn cost(&self, tokens: TokenCounts) -> ExactCost {
+        ExactCost::of([
             (self.input, tokens.input),
             (self.cached_input, tokens.cached_input),
             (self.cache_write, tokens.cache_write),
+            (
+                self.cache_write_1h.unwrap_or(self.cache_write),
+                tokens.cache_write_1h,
+            ),
             (self.output, tokens.output),
         ])
     }
 
     /// The most that this many tokens can cost, whichever part of the input a cache takes.
-    #[must_use]
-    pub fn bound(&self, input: u64, output: u64) -> Units {
-        total([(self.dearest_input(), input), (self.output, output)])
-    }
-
-    /// The most output tokens whose [`Self::bound`] is within `units`, or `None` if the input alone is not.
-    #[must_use]
-    pub fn affordable_output(&self, input: u64, units: Units) -> Option<u64> {
-        let left =
-            millionths(Price(SCALE), units).checked_sub(millionths(self.dearest_input(), input))?;
-        let tokens = left.checked_div(self.output.0.into()).unwrap_or(u128::MAX);
-        Some(tokens.try_into().unwrap_or(u64::MAX))
-    }
-
-    fn dearest_input(&self) -> Price {
-        self.input.max(self.cached_input).max(self.cache_write)
+    fn bound(&self, input: u64, output: u64) -> ExactCost {
+        let cached = [self.cached_input, self.cache_write]
+            .into_iter()
+            .chain(self.cache_write_1h);
+        ExactCost::of([
+            (cached.fold(self.input, Price::max), input),
+            (self.output, output),
+        ])
     }
 }
 
 impl Model {
+    /// What tokens cost on a meter in a service tier. If several surcharges apply, the dearest counts.
+    #[must_use]
+    pub fn charge(&self, meter: &Name, tokens: TokenCounts, tier: Option<&str>) -> ExactCost {
+        let surcharges = self.surcharges(meter, tokens.all_input(), |it| tier == Some(it));
+        let dearest = surcharges.map(|it| it.cost(tokens)).max();
+        dearest
+            .or_else(|| Some(self.cost.get(meter)?.cost(tokens)))
+            .unwrap_or_default()
+    }
+
+    /// The most that up to this many tokens can cost on a meter. `tier` is the one that the request asks
+    /// for. Without one, the provider may choose any.
+    #[must_use]
+    pub fn bound(
+        &self,
+        meter: &Name,
+        (input, output): (u64, u64),
+        tier: Option<&str>,
+    ) -> ExactCost {
+        let surcharges = self.surcharges(meter, input, |it| tier.is_none_or(|tier| tier == it));
+        let bounds = surcharges
+            .chain(self.cost.get(meter))
+            .map(|it| it.bound(input, output));
+        bounds.max().unwrap_or_default()
+    }
+
+    fn surcharges(
+        &self,
+        meter: &Name,
+        input: u64,
+        is_tier: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = &Prices> {
+        let applies = move |it: &&Surcharge| {
+            it.above_input.is_none_or(|above| input > above)
+                && it.service_tier.as_deref().is_none_or(&is_tier)
+        };
+        self.surcharges
+            .iter()
+            .filter(applies)
+            .filter_map(move |it| it.cost.get(meter))
+    }
+
     /// Its id and its aliases, in the form in which names are compared.
     pub fn names(&self) -> impl Iterator<Item = String> {
         std::iter::once(&self.id)
@@ -196,8 +290,14 @@ impl LlmTable {
 
     /// How a route is metered by tokens, if it is.
     #[must_use]
-    pub fn route(&self, id: &Name) -> Option<LlmRoute> {
-        self.routes.get(id).copied()
+    pub fn route(&self, id: &Name) -> Option<&LlmRoute> {
+        self.routes.get(id)
+    }
+
+    /// True if some route has this format.
+    #[must_use]
+    pub fn has_format(&self, format: LlmFormat) -> bool {
+        self.routes.values().any(|it| it.llm == format)
     }
 
     /// True if some route is metered by tokens.
@@ -208,12 +308,18 @@ impl LlmTable {
 }
 
 /// How the requests of a route are metered by tokens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LlmRoute {
     /// The format of its requests and responses.
     pub llm: LlmFormat,
     /// What happens to a request whose hold does not fit.
     pub when_short: WhenShort,
+    /// The model of all its requests, whatever they name. This and the next field need version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub model: Option<String>,
+    /// Members of a request that make the server add no input, although Tollgate does not know them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub text_fields: BTreeSet<String>,
 }
 
 /// The API whose format a route has.
@@ -224,7 +330,7 @@ pub enum LlmFormat {
     OpenAi,
     /// Messages.
     Anthropic,
-    /// `generateContent` and `streamGenerateContent`.
+    /// `generateContent`, `streamGenerateContent` and embeddings.
     Gemini,
 }
 
@@ -258,25 +364,23 @@ mod tests {
     }
 
     #[test]
-    fn a_cost_is_rounded_once_and_the_affordable_output_is_the_largest_that_fits() {
+    fn a_cost_is_rounded_once() {
         let [input, cached_input, cache_write, output] = ["0.1", "0.01", "0.125", "0.7"].map(price);
         let prices = Prices {
             input,
             cached_input,
             cache_write,
             output,
+            cache_write_1h: None,
         };
         let tokens = TokenCounts {
             input: 1,
             cached_input: 1,
             cache_write: 1,
             output: 1,
+            cache_write_1h: 0,
         };
-        assert_eq!(prices.cost(tokens), 1);
-        assert_eq!(prices.affordable_output(81, 10), None);
-        for units in 11..200 {
-            let most = prices.affordable_output(81, units).unwrap();
-            assert!(prices.bound(81, most) <= units && prices.bound(81, most + 1) > units);
-        }
+        assert_eq!(prices.cost(tokens).units(), 1);
+        assert_eq!(prices.bound(81, 1).units(), 11);
     }
 }

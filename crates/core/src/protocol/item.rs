@@ -146,7 +146,7 @@ pub enum ItemView<'a> {
     /// A meter.
     Meter(&'a Meter),
     /// A route, and how it is metered by tokens.
-    Route(&'a Route, Option<LlmRoute>),
+    Route(&'a Route, Option<&'a LlmRoute>),
     /// The id of a model, and the model unless it is removed.
     Model(&'a str, Option<&'a Model>),
     /// The id of a namespace, and one of its parts unless it is removed.
@@ -400,7 +400,7 @@ impl TaggedItem {
             }),
             Self::Meter(meter) => ItemView::Meter(meter),
             Self::Route(route) => ItemView::Route(route, None),
-            Self::LlmRoute(route, llm) => ItemView::Route(route, Some(*llm)),
+            Self::LlmRoute(route, llm) => ItemView::Route(route, Some(llm)),
             Self::Model(model) => ItemView::Model(&model.id, Some(model)),
             Self::RemoveModel(id) => ItemView::Model(id, None),
             Self::Namespace(part) => ItemView::Namespace(&part.id, Some(part)),

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use tollgate_core::base::ids::Slot;
 use tollgate_core::base::time::Mono;
 use tollgate_core::model::account::Environment;
-use tollgate_core::model::llm::{LlmRoute, LlmTable};
+use tollgate_core::model::llm::{LlmFormat, LlmRoute, LlmTable};
 use tollgate_core::model::routes::{Route, Router};
 use tollgate_core::model::subject::Named;
 use tollgate_core::model::tariff::{Denied, Needs, Stage};
@@ -291,9 +291,16 @@ impl PrincipalCache {
         let routes = self.routes.load();
         let (router, table) = (routes.as_ref()?, routes.as_ref()?.llm()?);
         Some((
-            table.route(&router.find(method, path).ok()?.id)?,
+            table.route(&router.find(method, path).ok()?.id)?.clone(),
             table.clone(),
         ))
+    }
+
+    /// True if some route is metered by tokens in this format.
+    pub(crate) fn has_llm_format(&self, format: LlmFormat) -> bool {
+        let routes = self.routes.load();
+        let table = routes.as_ref().and_then(|it| it.llm());
+        table.is_some_and(|it| it.has_format(format))
     }
 
     /// The route of usage that has happened already, if it has one.

@@ -244,7 +244,8 @@ impl Decision {
     }
 
     /// If a quota refused the request, returns its meter, the units that the request needed, and the units
-    /// that remain. Unlike [`Decision::limits`], this counts what remains of the quota's overage too.
+    /// that remain. Unlike [`Decision::limits`], this counts what remains of the quota's overage too. The
+    /// remainder is this edge's estimate, and is always less than what was needed.
     #[must_use]
     pub fn quota_shortfall(&self) -> Option<(&Name, Units, Units)> {
         let at = usize::from(

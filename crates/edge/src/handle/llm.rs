@@ -7,7 +7,7 @@ use crate::cache::Operation;
 use crate::cache::reservations::RESERVATION_TTL_MAX;
 use std::sync::Arc;
 use tollgate_core::base::ids::Units;
-use tollgate_core::model::llm::{LlmRoute, LlmTable};
+use tollgate_core::model::llm::{LlmFormat, LlmRoute, LlmTable};
 
 impl Edge {
     /// How the route of a request is metered by tokens, and the catalog's models.
@@ -15,6 +15,13 @@ impl Edge {
     #[must_use]
     pub fn llm_route(&self, method: &str, path: &str) -> Option<(LlmRoute, Arc<LlmTable>)> {
         self.cache.llm_route(method, path)
+    }
+
+    /// True if some route is metered by tokens in this format.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_llm_format(&self, format: LlmFormat) -> bool {
+        self.cache.has_llm_format(format)
     }
 
     /// The units by meter that the caller of a refused request could still have. Returns `None` if a

@@ -78,6 +78,11 @@ impl Measured {
 
     /// The status that decides whether the request is charged.
     fn outcome(&self) -> StatusCode {
+        if self.status.is_some_and(|it| it.is_success())
+            && self.llm.as_ref().is_some_and(|it| it.has_failed())
+        {
+            return StatusCode::BAD_GATEWAY;
+        }
         // The tokens of an answer that fails halfway have been delivered.
         if self.is_broken_off
             || (self.llm.is_some() && self.status.is_some_and(|it| it.is_success()))
@@ -209,7 +214,6 @@ impl RunningRequest {
                     !it.is_success() && !it.is_informational()
                 }),
                 is_complete: measured.is_complete,
-                is_hang_up: !measured.is_complete && !measured.has_failed,
                 lasted: self.age(),
             };
             self.held.set_costs(&call.finish(ending));

@@ -157,9 +157,14 @@ impl HeaderRules {
             }
             (Reason::QuotaExceeded, Some(limit)) => {
                 if let Some((meter, needed @ 2.., remaining)) = decision.quota_shortfall() {
+                    // The edge may believe that more is left than was needed, and then knows no figure.
+                    let left = match remaining + 1 < needed {
+                        true => format!("about {remaining}"),
+                        false => "less than that".to_owned(),
+                    };
                     return format!(
                         "This request needs {needed} units of `{meter}`, but the quota `{limit}` has \
-                         {remaining} left. {advice}"
+                         {left} left. {advice}"
                     );
                 }
                 return format!("The quota `{limit}` is used up. {advice}");

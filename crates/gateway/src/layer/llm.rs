@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body::Body as _;
 use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tollgate_core::model::llm::{LlmFormat, LlmRoute, LlmTable, WhenShort};
 use tollgate_edge::{Decision, InFlight, Request};
@@ -21,9 +21,15 @@ use tollgate_edge::{Decision, InFlight, Request};
 const UPLOAD_DEADLINE: Duration = Duration::from_secs(120);
 /// How often a request is shortened. Other requests may take the last units first.
 const SHORTENINGS_MAX: usize = 4;
+const GEMINI_KEY: &str = "x-goog-api-key";
 
 /// The route of a request that is metered by tokens, and the models at that moment.
-pub(super) struct LlmRouting(LlmRoute, Arc<LlmTable>);
+pub(super) struct LlmRouting {
+    route: LlmRoute,
+    models: Arc<LlmTable>,
+    /// Why the request was held at its model's whole context, if it was refused so.
+    cause: OnceLock<String>,
+}
 
 impl LlmRouting {
     /// Completes a refusal, so that the provider's SDKs show its message.
@@ -33,27 +39,38 @@ impl LlmRouting {
                 .headers_mut()
                 .insert(SHOULD_RETRY, HeaderValue::from_static("false"));
         }
-        with_error(self.0.llm, problem)
+        if let (Some(cause), StatusCode::TOO_MANY_REQUESTS) = (self.cause.get(), problem.status()) {
+            problem.add_detail(cause);
+        }
+        with_error(self.route.llm, problem)
     }
 }
 
 impl TollgateLayer {
-    /// Finds out whether a request is metered by tokens. On a route of Gemini, its header then carries a key.
+    /// Finds out whether a request is metered by tokens. If some route is one of Gemini, its header carries
+    /// a key on all routes, such as the list of models.
     pub(super) fn llm_routing(&self, head: &mut Parts) -> Option<LlmRouting> {
+        if head.headers.contains_key(GEMINI_KEY) && self.edge.has_llm_format(LlmFormat::Gemini) {
+            self.rules.adopt_credential(&mut head.headers, GEMINI_KEY);
+        }
         let (route, models) = self
             .edge
             .llm_route(head.method.as_str(), whole_uri(head).path())?;
-        if route.llm == LlmFormat::Gemini {
-            self.rules
-                .adopt_credential(&mut head.headers, "x-goog-api-key");
-        }
-        Some(LlmRouting(route, models))
+        Some(LlmRouting {
+            route,
+            models,
+            cause: OnceLock::new(),
+        })
     }
 
     /// Decides a request with the most that its tokens can cost. If it is allowed, `body` has that limit.
     pub(super) async fn hold_tokens(
         &self,
-        LlmRouting(route, models): &LlmRouting,
+        LlmRouting {
+            route,
+            models,
+            cause,
+        }: &LlmRouting,
         request: Request<'_>,
         head: &Parts,
         body: &mut (dyn Any + Send),
@@ -69,9 +86,17 @@ impl TollgateLayer {
             .read(Holder::of(&request, caller.customer()), body);
         let read = tokio::time::timeout(UPLOAD_DEADLINE, read).await;
         let buffered = read.map_err(|_| Problem::body_too_slow(UPLOAD_DEADLINE.as_secs()))??;
-        let (format, models, uri) = (route.llm, models.clone(), whole_uri(head).clone());
-        let read = move |json: &[u8]| LlmRequest::read(format, &models, &uri, json);
+        let (own_route, models, uri) = (route.clone(), models.clone(), whole_uri(head).clone());
+        let read = move |json: &[u8]| LlmRequest::read(&own_route, &models, &uri, json);
         let (mut asked, mut buffered) = self.buffers.rewrite(buffered, read).await?;
+        if let Some(feature) = asked.advisor_feature() {
+            let mut advised = request;
+            advised.feature = Some(feature);
+            let decision = self.edge.on(&advised).caller().await;
+            if !decision.is_allowed() {
+                return Ok(((decision, None), None));
+            }
+        }
         let mut shortenings = 0..if route.when_short == WhenShort::Shorten {
             SHORTENINGS_MAX
         } else {
@@ -93,6 +118,9 @@ impl TollgateLayer {
                     .await
                     .is_some_and(|it| asked.shorten(&it));
             if !is_shortened {
+                if let Some(sentence) = asked.cause_of_hold() {
+                    cause.get_or_init(|| sentence);
+                }
                 return Ok(((decision, None), None));
             }
             let shortened = move |json: &[u8]| asked.rewrite(json).map(|json| (asked, json));

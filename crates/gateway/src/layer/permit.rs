@@ -15,6 +15,8 @@ use tollgate_edge::{Admission, Edge, InFlight, Interim, Reason};
 
 /// How long a stream waits for units that other requests have reserved, before it is ended.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How long a model's answer is read after a hang-up, if only its end tells the size of the input.
+const REPORT_WAIT: Duration = Duration::from_secs(15 * 60);
 
 /// A request's right to run, with its concurrency permits and reserved units. The layer adds it to every
 /// request that has a caller.
@@ -134,7 +136,16 @@ impl Permit {
 
     /// How long to read the response after a hang-up, or `None` if it has no usage left to tell.
     pub(crate) fn hang_up_wait(&self) -> Option<Duration> {
-        let (state, wait) = (self.state(), self.0.hang_up_wait);
+        let state = self.state();
+        let wait = match state
+            .measured
+            .llm
+            .as_ref()
+            .is_some_and(|it| it.needs_report())
+        {
+            true => self.0.hang_up_wait.max(REPORT_WAIT),
+            false => self.0.hang_up_wait,
+        };
         (!wait.is_zero() && state.running.as_ref()?.awaits_usage(&state.measured)).then_some(wait)
     }
 

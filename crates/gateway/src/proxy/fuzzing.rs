@@ -31,7 +31,8 @@ static MODELS: LazyLock<LlmTable> = LazyLock::new(|| {
 
 fn read(choice: u8, body: &[u8]) -> Option<(LlmRequest, String)> {
     let (format, path) = ENDPOINTS[usize::from(choice) % ENDPOINTS.len()];
-    LlmRequest::read(format, &MODELS, &path.parse().unwrap(), body).ok()
+    let route = serde_json::from_value(json!({"llm": format, "when_short": "refuse"})).unwrap();
+    LlmRequest::read(&route, &MODELS, &path.parse().unwrap(), body).ok()
 }
 
 /// The encoding does not depend on how the bytes arrive, and at most triples them.
@@ -87,7 +88,6 @@ pub fn llm_response(choice: u8, response: &[u8]) {
         let ending = CallEnding {
             has_failed: false,
             is_complete: true,
-            is_hang_up: false,
             lasted: Duration::ZERO,
         };
         assert!(shown.len() <= response.len());

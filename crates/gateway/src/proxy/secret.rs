@@ -19,6 +19,18 @@ use std::task::{Context, Poll, ready};
 const SECRET_BYTES_MAX: usize = 16 * 1024;
 /// A shorter secret may be an ordinary word, such as `ollama`. It is masked in errors, but not in answers.
 const DISTINCT_BYTES_MIN: usize = 12;
+/// How the names of headers begin that choose or describe the seller's account at a provider.
+const ACCOUNT_HEADERS: [&str; 9] = [
+    "openai-organization",
+    "openai-project",
+    "anthropic-organization-",
+    "anthropic-workspace-",
+    "anthropic-ratelimit-",
+    "anthropic-priority-",
+    "anthropic-fast-",
+    "x-goog-user-project",
+    "x-ratelimit-",
+];
 
 pub(super) struct UpstreamSecret {
     name: HeaderName,
@@ -67,6 +79,7 @@ impl UpstreamSecret {
     }
 
     pub(super) fn add_to(&self, headers: &mut HeaderMap) {
+        remove_account_headers(headers);
         headers.insert(&self.name, self.value.clone());
         headers.insert(
             header::ACCEPT_ENCODING,
@@ -98,6 +111,7 @@ impl UpstreamSecret {
         if is_error && !is_plain {
             return Err("its error response cannot be searched for the secret");
         }
+        remove_account_headers(&mut head.headers);
         mask_headers(&self.spellings, &mut head.headers);
         let masker = is_error.then(|| Masker::new(self.spellings.clone()));
         let body = MaskedBody {
@@ -109,6 +123,22 @@ impl UpstreamSecret {
             last: None,
         };
         Ok(Response::from_parts(head, Body::new(body)))
+    }
+}
+
+fn remove_account_headers(headers: &mut HeaderMap) {
+    let is_private = |name: &&HeaderName| {
+        ACCOUNT_HEADERS
+            .iter()
+            .any(|it| name.as_str().starts_with(it))
+    };
+    for name in headers
+        .keys()
+        .filter(is_private)
+        .cloned()
+        .collect::<Vec<_>>()
+    {
+        headers.remove(name);
     }
 }
 

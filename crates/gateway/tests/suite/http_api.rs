@@ -458,6 +458,7 @@ async fn metrics_have_the_released_names_types_and_labels() {
         "# TYPE tollgate_refusals_total counter",
         "# TYPE tollgate_llm_calls_total counter",
         "# TYPE tollgate_llm_tokens_total counter",
+        "# TYPE tollgate_llm_usage_anomalies_total counter",
     ];
     let mut expected: Vec<_> = released.chain(added).collect();
     expected.sort_unstable();

@@ -5,7 +5,7 @@ use tollgate_core::catalog::Catalog;
 use tollgate_core::model::terms::ITEM_BYTES_MAX;
 use tollgate_core::protocol::message::{ApiRoutes, NodeMessage};
 use tollgate_core::protocol::needs::{can_decode_path_rules, can_decode_route};
-use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOL_4, EDGE_PROTOCOL_5};
+use tollgate_core::protocol::version::{EDGE_PROTOCOL_2, EDGE_PROTOCOL_5};
 use tollgate_wire::frame::Class;
 
 /// The space for routes in one message.
@@ -17,7 +17,7 @@ const _: () = assert!(ITEM_BYTES_MAX <= PART_BYTES_MAX);
 /// refused every key meanwhile.
 pub(super) fn messages(catalog: &Catalog, protocol: u16) -> Vec<NodeMessage> {
     let revision = catalog.routes_revision();
-    if protocol < EDGE_PROTOCOL_2 || (protocol < EDGE_PROTOCOL_4 && catalog.has_llm_routes()) {
+    if protocol < EDGE_PROTOCOL_2 || protocol < catalog.llm_protocol() {
         return Vec::new();
     }
     // Without the rules, an older edge only refuses more spellings.
@@ -55,7 +55,7 @@ pub(super) fn messages(catalog: &Catalog, protocol: u16) -> Vec<NodeMessage> {
         bytes += size;
     };
     for (route, llm) in routes {
-        let llm = llm.map(|llm| (route.id.clone(), llm));
+        let llm = llm.map(|llm| (route.id.clone(), llm.clone()));
         make_room(&mut part, Tagged((&route, &llm)).size_bytes());
         part.routes.push((*route).clone());
         part.llm.extend(llm);

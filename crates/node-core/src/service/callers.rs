@@ -57,7 +57,7 @@ pub(super) fn resolve(
     };
     let is_too_old = protocol < EDGE_PROTOCOL
         && (protocol < principal.edge_protocol_to_enforce(&terms)
-            || (protocol < EDGE_PROTOCOL_4 && catalog.has_llm_routes())
+            || protocol < catalog.llm_protocol()
             || (catalog.routes()).any(|route| !can_decode_route(protocol, route)));
     if is_too_old {
         // The log thins out, because a busy edge may ask for many keys.

@@ -155,6 +155,21 @@ const MODEL: &str = r#"{"id": "large", "aliases": ["large-1"], "feature": "large
     "limit_field": "max_tokens", "cost": {"spend": {"input": "2.5", "cached_input": "0.25", "cache_write": "3", "output": "10"}}}"#;
 
 #[test]
+fn the_fields_of_hosted_models_keep_their_bytes() {
+    let route = r#"{"llm": "openai", "when_short": "refuse", "model": "m", "text_fields": ["a"]}"#;
+    let model = r#"{"id": "m", "context": 8000, "max_output": 100, "cost": {}, "image_tokens": 9,
+        "omits_stream_options": true, "surcharges": [{"above_input": 5, "service_tier": "priority", "cost": {"spend":
+        {"input": "1", "cached_input": "2", "cache_write": "3", "output": "4", "cache_write_1h": "5"}}}]}"#;
+    let sent = ApiRoutes {
+        llm: [(name("chat"), parsed(route))].into(),
+        models: vec![parsed(model)],
+        ..ApiRoutes::default()
+    };
+    let file = format!("{}/testdata/hosted_models.txt", env!("CARGO_MANIFEST_DIR"));
+    expect_file![file].assert_eq(&line("ApiRoutes", Tagged(sent)));
+}
+
+#[test]
 fn models_keep_their_bytes() {
     let sent = ApiRoutes {
         llm: [(name("chat"), parsed(LLM))].into(),

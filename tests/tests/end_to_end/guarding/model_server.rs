@@ -1,5 +1,5 @@
 //! The part of the upstream that streams chat completions. It reports 10 tokens of input, and as much
-//! output as the request allows.
+//! output as the request allows. Below `/script`, it gives the answer that the request's headers have.
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -42,7 +42,9 @@ impl ModelServer {
             )
                 .into_response()
         };
-        Router::new().route("/llm/chat/completions", post(chat))
+        Router::new()
+            .route("/llm/chat/completions", post(chat))
+            .route("/script/{*rest}", post(scripted))
     }
 
     async fn answer(self, request: Value, sender: mpsc::UnboundedSender<Value>) {
@@ -57,6 +59,38 @@ impl ModelServer {
             let _ = sender.send(json!({"choices": [], "usage": usage}));
         }
     }
+}
+
+/// Answers with the header `x-answer`, which is a stream if it is a list. The response's headers show what
+/// has arrived, and describe the seller's account.
+async fn scripted(headers: HeaderMap, body: Bytes) -> impl IntoResponse {
+    let answer = headers
+        .get("x-answer")
+        .map_or(&b"{}"[..], |it| it.as_bytes());
+    let (kind, answer) = match serde_json::from_slice(answer).unwrap() {
+        Value::Array(events) => {
+            let lines = events
+                .iter()
+                .map(|event| ["data: ", &event.to_string(), "\n\n"].concat());
+            ("text/event-stream", lines.collect())
+        }
+        answer => ("application/json", answer.to_string()),
+    };
+    let mut request: Value = serde_json::from_slice(&body).unwrap();
+    for long in ["messages", "input"] {
+        request.as_object_mut().unwrap().remove(long);
+    }
+    let head = [
+        ("content-type", kind.to_owned()),
+        ("x-request", request.to_string()),
+        (
+            "x-had-project",
+            headers.contains_key("openai-project").to_string(),
+        ),
+        ("openai-organization", "the-seller".to_owned()),
+        ("x-ratelimit-remaining-tokens", "9000000".to_owned()),
+    ];
+    (head, answer)
 }
 
 /// A stream of events, which a null breaks.

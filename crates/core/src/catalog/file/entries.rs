@@ -316,6 +316,10 @@ macro_rules! catalog_entries {
                 llm: [String],
                 /// What happens if the most that the tokens can cost does not fit: `refuse` (the default) or `shorten`.
                 when_short: [String],
+                /// The model of all requests, if the path chooses it and not the body.
+                model: [String],
+                /// Members of a request that are known to make the server add no input.
+                text_fields: [Vec<String>],
             }
         }
 
@@ -332,7 +336,7 @@ macro_rules! catalog_entries {
                 context: [u64],
                 /// The most output tokens of an answer.
                 max_output: [u64],
-                /// The units per token by meter, for `input`, `output`, `cached_input` and `cache_write`.
+                /// The units per token by meter, for `input`, `output`, `cached_input`, `cache_write` and `cache_write_1h`.
                 cost: [BTreeMap<String, BTreeMap<String, serde_json::Number>>] as [BTreeMap<String, BTreeMap<String, f64>>],
                 /// Its other names.
                 aliases: [Vec<String>],
@@ -340,8 +344,29 @@ macro_rules! catalog_entries {
                 feature: [String],
                 /// `max_tokens` or `max_completion_tokens`, if its server refuses a chat request with both.
                 limit_field: [String],
+                /// The most tokens of one image. Without it, a request with an image holds `context`.
+                image_tokens: [u64],
+                /// `false` if its server refuses the field `stream_options`.
+                stream_options: [bool],
+                /// Other prices for long inputs or service tiers.
+                surcharge: [Vec<SurchargeEntry>],
             }
             removable { remove }
+        }
+
+        $define! {
+            /// Other prices for the requests to a model that meet its conditions.
+            SurchargeEntry,
+            fixed {}
+            required {}
+            optional {
+                /// It applies if the input has more tokens than this.
+                above_input: [u64],
+                /// It applies in this service tier.
+                service_tier: [String],
+                /// The units per token by meter, like the model's.
+                cost: [BTreeMap<String, BTreeMap<String, serde_json::Number>>] as [BTreeMap<String, BTreeMap<String, f64>>],
+            }
         }
 
         $define! {

@@ -7,6 +7,7 @@
 //! An update of one resource starts from its exported entry, so it would erase a field that is
 //! forgotten here. The records that can gain fields are therefore destructured.
 
+use super::SurchargeEntry;
 use super::field::Field;
 use super::{
     CatalogFile, CustomerEntry, KeyEntry, LicenseEntry, LimitEntry, MeterEntry, ModelEntry,
@@ -19,7 +20,7 @@ use crate::model::calendar::StatedCalendar;
 use crate::model::catalog::{Allowance, Customer, License, Limit, Plan};
 use crate::model::key_details::{KeyDetails, KeyKind};
 use crate::model::labels::Labels;
-use crate::model::llm::{LlmRoute, Model, Price, Prices};
+use crate::model::llm::{LlmRoute, Model, Price, Prices, Surcharge};
 use crate::model::routes::{EncodedSlash, PathRules, Route, TrailingSlash};
 use crate::model::schedule::{PERIOD_END, ScheduledChange};
 use crate::model::terms::{
@@ -96,10 +97,12 @@ impl CatalogFile {
     }
 
     /// Adds a route that may be metered by tokens.
-    pub fn add_route_with(&mut self, route: &Route, llm: Option<LlmRoute>) {
+    pub fn add_route_with(&mut self, route: &Route, llm: Option<&LlmRoute>) {
         self.routes.get_or_insert_default().push(RouteEntry {
             llm: unless_default(&llm.map(|it| it.llm)),
             when_short: llm.and_then(|it| unless_default(&it.when_short)),
+            model: llm.and_then(|it| it.model.as_ref()).map(Field::text),
+            text_fields: llm.and_then(|it| list(&it.text_fields)),
             ..RouteEntry::of(route)
         });
     }
@@ -288,6 +291,9 @@ impl ModelEntry {
             max_output,
             limit_field,
             cost,
+            image_tokens,
+            surcharges,
+            omits_stream_options,
         } = model;
         let price = |(kind, price): (&str, Price)| {
             let digits = price.to_string();
@@ -298,24 +304,36 @@ impl ModelEntry {
                     .map_or(Field::Decimal(digits), Field::Integer),
             )
         };
-        let prices = |it: &Prices| {
+        // In a surcharge, a price that is left out does not default to that of the input.
+        let prices = |it: &Prices, states_all: bool| {
             let cached = [
                 ("cached_input", it.cached_input),
                 ("cache_write", it.cache_write),
             ];
-            let stated = cached.into_iter().filter(|(_, price)| *price != it.input);
+            let stated = cached
+                .into_iter()
+                .filter(|(_, price)| states_all || *price != it.input);
             Some(Field::Table(
                 stated
                     .chain([("input", it.input), ("output", it.output)])
+                    .chain(it.cache_write_1h.map(|it| ("cache_write_1h", it)))
                     .map(price)
                     .collect(),
             ))
+        };
+        let surcharge = |it: &Surcharge| SurchargeEntry {
+            above_input: it.above_input.and_then(number),
+            service_tier: it.service_tier.as_ref().map(Field::text),
+            cost: table(&it.cost, |it| prices(it, true)),
         };
         Self {
             id: Some(Field::text(id)),
             context: number(*context),
             max_output: number(*max_output),
-            cost: table(cost, prices),
+            cost: table(cost, |it| prices(it, false)),
+            image_tokens: image_tokens.and_then(number),
+            stream_options: omits_stream_options.then_some(Field::Flag(false)),
+            surcharge: surcharges.iter().map(surcharge).collect(),
             aliases: list(aliases),
             feature: feature.as_ref().map(Field::text),
             limit_field: limit_field.as_ref().map(Field::text),
@@ -355,6 +373,8 @@ impl RouteEntry {
             charge_on: unless_default(charge_on),
             llm: None,
             when_short: None,
+            model: None,
+            text_fields: None,
         }
     }
 }

@@ -38,6 +38,7 @@ macro_rules! untyped {
     (Vec<LimitEntry>) => { Vec<LimitEntry> };
     (Vec<OverrideEntry>) => { Vec<OverrideEntry> };
     (Vec<RuleEntry>) => { Vec<RuleEntry> };
+    (Vec<SurchargeEntry>) => { Vec<SurchargeEntry> };
     (ScheduledEntry) => { Option<ScheduledEntry> };
     ($($other:tt)+) => { Option<Field> };
 }

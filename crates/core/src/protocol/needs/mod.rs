@@ -12,6 +12,7 @@ use super::version::{
 use crate::model::account::Per;
 use crate::model::catalog::{LIMITS_PER_PLAN_MAX, Limit};
 use crate::model::identity::ProviderRecord;
+use crate::model::llm::{LlmRoute, Model};
 use crate::model::principal::{Principal, PrincipalLimit};
 use crate::model::routes::{PathRules, Route};
 use crate::model::terms::{CallerTerms, REQUESTS};
@@ -54,6 +55,16 @@ impl Needs {
 /// A value that older builds may be unable to decode.
 trait Versioned {
     fn needs(&self) -> Needs;
+}
+
+/// The oldest edge protocol that can read a model.
+pub(crate) fn protocol_of_model(model: &Model) -> u16 {
+    V4.and(model.needs()).edge
+}
+
+/// The oldest edge protocol that can read how a route is metered by tokens.
+pub(crate) fn protocol_of_llm_route(route: &LlmRoute) -> u16 {
+    V4.and(route.needs()).edge
 }
 
 /// True if an edge of this protocol can read an identity provider.

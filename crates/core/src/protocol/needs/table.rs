@@ -15,7 +15,7 @@ use crate::model::identity::{ProviderRecord, SignatureAlgorithm, Verifier};
 use crate::model::key_details::DeclaredCaller;
 use crate::model::labels::LabelOwner;
 use crate::model::limiter::namespace::{NamespacePart, NamespaceRule};
-use crate::model::llm::{LlmFormat, LlmRoute, Model, WhenShort};
+use crate::model::llm::{LlmFormat, LlmRoute, Model, Prices, WhenShort};
 use crate::model::principal::{Principal, PrincipalLimit};
 use crate::model::rate::BURST_MAX;
 use crate::model::routes::{ChargeOn, EncodedSlash, Measure, PathRules, Route, TrailingSlash};
@@ -93,6 +93,16 @@ fn cluster_5<T: Default + PartialEq>(value: &T) -> Needs {
     CLUSTER_5.when(!is_default(value))
 }
 
+/// The rule for a field that version 5 added, and that is sent to edges.
+fn v5<T: Default + PartialEq>(value: &T) -> Needs {
+    V5.when(!is_default(value))
+}
+
+/// The rule for the prices of a model.
+fn prices<K>(cost: &BTreeMap<K, Prices>) -> Needs {
+    V5.when(cost.values().any(|it| it.cache_write_1h.is_some()))
+}
+
 /// The rule for a field that version 4 added, and that is sent to edges.
 fn v4<T: Default + PartialEq>(value: &T) -> Needs {
     V4.when(!is_default(value))
@@ -121,7 +131,8 @@ fields! {
     Zone { name: any, rule: inner }
     Meter { id: any, unit: any }
     Model {
-        id: any, aliases: any, feature: any, context: any, max_output: any, limit_field: any, cost: any,
+        id: any, aliases: any, feature: any, context: any, max_output: any, limit_field: any, cost: prices,
+        image_tokens: v5, surcharges: v5, omits_stream_options: v5,
     }
     NamespacePart {
         id: any, part: any, continues: any, fails_open: any, omits_headers: any, rules: inner,
@@ -130,7 +141,7 @@ fields! {
         pattern: any, descriptor: any, shared: any, limit: any, unlimited: any, shadow: any, name: any,
         replaces: any, quota_mode: any,
     }
-    LlmRoute { llm: inner, when_short: inner }
+    LlmRoute { llm: inner, when_short: inner, model: v5, text_fields: v5 }
     Route {
         id: any, pattern: any, public: any, scopes: any, feature: any, cost: any, reserve: any,
         measure: inner, charge_on: inner,

@@ -1,13 +1,15 @@
 //! [`LlmCall`]: an admitted request to a model, and what it costs once it has ended.
 
 use super::metrics::TokenMetrics;
+use super::reported::Passes;
+use super::request::LlmRequest;
 use super::response::ResponseReader;
 use bytes::Bytes;
 use http::HeaderMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tollgate_core::base::ids::Units;
-use tollgate_core::model::llm::{Model, TokenCounts};
+use tollgate_core::model::llm::{ExactCost, TokenCounts};
 
 /// The bytes of a token in an estimate.
 const BYTES_PER_TOKEN: u64 = 4;
@@ -23,9 +25,9 @@ pub(super) enum Basis {
     Reported,
     /// It has reported more than was held.
     AboveHold,
-    /// It was cut short, or was a stream without usage.
+    /// It was cut short, or had no usage.
     Estimated,
-    /// It was complete, but had no usage that can be believed.
+    /// It could not be read, or had usage that cannot be believed.
     Hold,
     /// The upstream has produced nothing.
     Failed,
@@ -38,19 +40,12 @@ pub(crate) struct CallEnding {
     pub(crate) has_failed: bool,
     /// True if the response has arrived whole.
     pub(crate) is_complete: bool,
-    /// True if it was cut short on the side of the client.
-    pub(crate) is_hang_up: bool,
     pub(crate) lasted: Duration,
 }
 
 pub(crate) struct LlmCall {
-    /// The model as it was at the admission, so that a change of its costs does not affect this call.
-    pub(super) model: Arc<Model>,
-    pub(super) input_max: u64,
-    pub(super) output_max: u64,
-    pub(super) has_one_answer: bool,
-    pub(super) has_outside_content: bool,
-    pub(super) request_bytes: u64,
+    /// It has the models as they were at the admission, so that a change of their costs does not affect this call.
+    pub(super) request: LlmRequest,
     pub(super) response: ResponseReader,
     pub(super) metrics: Arc<TokenMetrics>,
 }
@@ -70,78 +65,150 @@ impl LlmCall {
         self.response.hides_usage
     }
 
-    /// Counts the call in the metrics, and returns its cost on each meter.
-    pub(crate) fn finish(&self, ending: CallEnding) -> Vec<(&str, Units)> {
-        let (basis, tokens) = self.tokens(ending);
-        self.metrics.count(&self.model.id, basis, tokens);
-        let costs = self.model.cost.iter();
-        costs
-            .map(|(meter, prices)| (meter.as_str(), prices.cost(tokens)))
-            .collect()
+    /// True if the response has an error in place of an answer, whatever its status.
+    pub(crate) fn has_failed(&self) -> bool {
+        let reported = &self.response.reported;
+        reported.has_error && reported.text_pieces == 0 && self.exact(false).is_none()
     }
 
-    pub(super) fn tokens(&self, ending: CallEnding) -> (Basis, TokenCounts) {
-        let (reported, none) = (self.response.reported.tokens(), TokenCounts::default());
-        let all = [reported.cached_input, reported.cache_write, reported.output];
-        let all = all.into_iter().fold(reported.input, u64::saturating_add);
-        let plausible = self
-            .input_max
-            .max(self.model.context)
-            .saturating_add(self.output_max);
-        let is_absurd = all >= plausible.saturating_mul(ABSURD);
-        let hold = TokenCounts {
-            input: self.input_max,
-            output: self.output_max,
-            ..none
-        };
-        let is_whole = self.has_one_answer || !self.response.reported.is_of_one_answer;
-        // A server that does not count tokens may still fill the fields with zeros.
-        if self.response.is_exact() && is_whole && !is_absurd && all > 0 {
-            let mut prices = self.model.cost.values();
-            let is_above = prices.any(|it| it.cost(reported) > it.bound(hold.input, hold.output));
+    /// True while only the rest of the response can tell the size of the input.
+    pub(crate) fn needs_report(&self) -> bool {
+        self.request.has_input_of_unknown_size() && self.reported()[0].all_input() == 0
+    }
+
+    /// Counts the call in the metrics, and returns its cost on each meter.
+    pub(crate) fn finish(&self, ending: CallEnding) -> Vec<(&str, Units)> {
+        let ((basis, passes), reported) = (self.passes(ending), &self.response.reported);
+        let anomalies = [reported.is_contradictory(), reported.has_unknown_usage];
+        let models = self.request.models();
+        self.metrics.count_call(&models[0].id, basis, anomalies);
+        for (model, tokens) in models.into_iter().zip(passes) {
+            self.metrics.count_tokens(&model.id, tokens);
+        }
+        self.costs(passes)
+    }
+
+    pub(super) fn costs(&self, passes: Passes) -> Vec<(&str, Units)> {
+        let served = self
+            .response
+            .reported
+            .tier
+            .as_deref()
+            .filter(|it| *it != "auto");
+        let tier = served.or(self.request.tier());
+        self.request.by_meter(|meter| {
+            let priced = self.request.models().into_iter().zip(passes);
+            priced
+                .map(|(model, tokens)| model.charge(meter, tokens, tier))
+                .sum::<ExactCost>()
+        })
+    }
+
+    fn reported(&self) -> Passes {
+        self.response.reported.passes(self.request.answers() > 0)
+    }
+
+    fn reported_tokens(&self) -> u64 {
+        let counts = self
+            .reported()
+            .into_iter()
+            .flat_map(|it| [it.all_input(), it.output]);
+        counts.fold(0, u64::saturating_add)
+    }
+
+    fn is_absurd(&self) -> bool {
+        let (input, output) = self.request.bounds();
+        let plausible = input
+            .max(self.request.models()[0].context)
+            .saturating_add(output);
+        self.reported_tokens() >= plausible.saturating_mul(ABSURD)
+    }
+
+    /// False if the server has reported the usage of only one of several answers.
+    fn is_of_all_answers(&self) -> bool {
+        self.request.answers() <= 1 || !self.response.reported.is_of_one_answer
+    }
+
+    /// The usage, if the response has reported all of it. A server that does not count tokens may still fill
+    /// the fields with zeros.
+    fn exact(&self, is_complete: bool) -> Option<Passes> {
+        let is_exact = self
+            .response
+            .reported
+            .has_counts(self.request.answers() > 0)
+            && self.response.has_last_counts(is_complete)
+            && self.is_of_all_answers()
+            && !self.is_absurd()
+            && self.reported_tokens() > 0;
+        is_exact.then(|| self.reported())
+    }
+
+    pub(super) fn passes(&self, ending: CallEnding) -> (Basis, Passes) {
+        let none = TokenCounts::default();
+        if self.request.is_free() {
+            return (Basis::Reported, [none; 3]);
+        }
+        if let Some(passes) = self.exact(ending.is_complete) {
+            let mut costs = self.costs(passes).into_iter().zip(self.request.hold());
+            let is_above = costs.any(|(cost, held)| cost > held);
             return (
                 if is_above {
                     Basis::AboveHold
                 } else {
                     Basis::Reported
                 },
-                reported,
+                passes,
             );
         }
-        if ending.has_failed {
-            (Basis::Failed, none)
-        } else if is_absurd || (ending.is_complete && !self.response.is_readable_stream()) {
-            (Basis::Hold, hold)
-        } else {
-            let mut input = all - reported.output;
-            let of_request = match self.has_outside_content && ending.is_hang_up {
-                // Hanging up must not make a long document as cheap as its name.
-                true => self.input_max,
-                false => self
-                    .request_bytes
-                    .div_ceil(BYTES_PER_TOKEN)
-                    .min(self.input_max),
-            };
-            let mut tokens = reported;
-            if !(1..=self.input_max).contains(&input) || (!is_whole && input < of_request) {
-                input = input.clamp(of_request, self.input_max);
-                tokens = TokenCounts { input, ..none };
-            }
-            tokens.output = self
-                .estimated_output(ending.lasted)
-                .max(reported.output)
-                .min(self.output_max);
-            (Basis::Estimated, tokens)
+        if ending.has_failed || self.has_failed() {
+            return (Basis::Failed, [none; 3]);
         }
+        let (input_max, output) = self.request.bounds();
+        if self.is_absurd() || (ending.is_complete && !self.response.is_readable()) {
+            let input = self.request.text_tokens().min(input_max);
+            return (
+                Basis::Hold,
+                [
+                    TokenCounts {
+                        input,
+                        output,
+                        ..none
+                    },
+                    none,
+                    none,
+                ],
+            );
+        }
+        (Basis::Estimated, [self.estimate(ending), none, none])
     }
 
-    /// The output that was probably produced so far.
-    fn estimated_output(&self, lasted: Duration) -> u64 {
+    /// The tokens that were probably used so far.
+    fn estimate(&self, ending: CallEnding) -> TokenCounts {
+        let ((input_max, output_max), reported) = (self.request.bounds(), self.reported()[0]);
+        let of_request = self
+            .request
+            .text_bytes()
+            .div_ceil(BYTES_PER_TOKEN)
+            .clamp(1, input_max);
+        let (input, mut tokens) = (reported.all_input(), reported);
+        if !(1..=input_max).contains(&input) || (!self.is_of_all_answers() && input < of_request) {
+            let input = input.clamp(of_request, input_max);
+            tokens = TokenCounts {
+                input,
+                ..TokenCounts::default()
+            };
+        }
         let seen = &self.response.reported;
         let output = match seen.text_pieces {
-            0 => lasted.as_secs().saturating_mul(TOKENS_PER_SECOND),
+            0 if ending.is_complete => 0,
+            0 => ending
+                .lasted
+                .as_secs()
+                .saturating_mul(TOKENS_PER_SECOND)
+                .max(1),
             pieces => pieces.max(seen.text_bytes.div_ceil(BYTES_PER_TOKEN)),
         };
-        output.max(1)
+        tokens.output = output.max(reported.output).min(output_max);
+        tokens
     }
 }

@@ -5,7 +5,7 @@
 //! price must be spelled exactly. Escapes in keys are decoded, and are not forwarded.
 
 use crate::problem::cut;
-use serde::de::{DeserializeOwned, Error, MapAccess, Visitor};
+use serde::de::{DeserializeOwned, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -13,6 +13,8 @@ use std::fmt::{self, Write};
 
 /// The most members of an object.
 const FIELDS_MAX: usize = 256;
+/// The longest name of a model, with room for escapes.
+pub(super) const WORD_JSON_BYTES_MAX: usize = 4096;
 
 #[derive(Clone)]
 struct Field<'a> {
@@ -25,7 +27,7 @@ struct Field<'a> {
 #[derive(Clone, Default)]
 pub(super) struct Fields<'a>(Vec<Field<'a>>);
 
-fn loose(key: &str) -> impl Iterator<Item = char> {
+pub(super) fn loose(key: &str) -> impl Iterator<Item = char> {
     key.chars()
         .filter(|it| !matches!(it, '_' | '-'))
         .map(|it| it.to_ascii_lowercase())
@@ -50,6 +52,20 @@ impl<'a> Fields<'a> {
     /// The JSON of a field in any spelling, unless it is absent or null.
     pub(super) fn json(&self, key: &str) -> Option<&str> {
         Some(&*self.0[self.find(key)?].json).filter(|json| *json != "null")
+    }
+
+    /// The loose key, the key and the JSON of each field that is not null.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+        let fields = self.0.iter().filter(|it| it.json != "null");
+        fields.map(|it| (&*it.loose, &*it.key, &*it.json))
+    }
+
+    /// The value of a field in any spelling, if it is a short string.
+    pub(super) fn word(&self, key: &str) -> Option<String> {
+        let json = self
+            .json(key)
+            .filter(|it| it.len() <= WORD_JSON_BYTES_MAX)?;
+        serde_json::from_str(json).ok()
     }
 
     /// Gives a field this spelling, for an API that documents several.
@@ -115,6 +131,32 @@ impl<'a> Fields<'a> {
             key: key.to_owned(),
             json,
         });
+    }
+}
+
+/// Calls `visit` with the JSON of each element of a list, or with all of it if it is no list.
+pub(super) fn for_each_element<'a>(json: &'a str, mut visit: impl FnMut(&'a str)) {
+    struct Elements<F>(F);
+
+    impl<'a, F: FnMut(&'a str)> Visitor<'a> for Elements<F> {
+        type Value = ();
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a list")
+        }
+
+        fn visit_seq<A: SeqAccess<'a>>(mut self, mut list: A) -> Result<(), A::Error> {
+            while let Some(element) = list.next_element::<&RawValue>()? {
+                (self.0)(element.get());
+            }
+            Ok(())
+        }
+    }
+
+    match json.starts_with('[') {
+        // The JSON has been validated together with its object.
+        true => _ = serde_json::Deserializer::from_str(json).deserialize_seq(Elements(visit)),
+        false => visit(json),
     }
 }
 

@@ -9,27 +9,34 @@ use tollgate_http::metrics::MetricsPage;
 const KINDS: [&str; 4] = ["input", "cached_input", "cache_write", "output"];
 /// The name of each [`Basis`].
 const BASES: [&str; 5] = ["reported", "above_hold", "estimated", "hold", "failed"];
+const ANOMALIES: [&str; 2] = ["contradictory", "unknown"];
 
 #[derive(Default)]
 struct ModelCounts {
     tokens: [u64; KINDS.len()],
     calls: [u64; BASES.len()],
+    anomalies: [u64; ANOMALIES.len()],
 }
 
 #[derive(Default)]
 pub(crate) struct TokenMetrics(Mutex<BTreeMap<String, ModelCounts>>);
 
 impl TokenMetrics {
-    pub(super) fn count(&self, model: &str, basis: Basis, tokens: TokenCounts) {
+    /// Counts a call, and whether its counts contradicted each other or had an unknown kind of usage.
+    pub(super) fn count_call(&self, model: &str, basis: Basis, anomalies: [bool; 2]) {
         let mut models = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let counts = models.entry(model.to_owned()).or_default();
         counts.calls[basis as usize] += 1;
-        let added = [
-            tokens.input,
-            tokens.cached_input,
-            tokens.cache_write,
-            tokens.output,
-        ];
+        for (sum, has_it) in counts.anomalies.iter_mut().zip(anomalies) {
+            *sum += u64::from(has_it);
+        }
+    }
+
+    pub(super) fn count_tokens(&self, model: &str, tokens: TokenCounts) {
+        let mut models = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = models.entry(model.to_owned()).or_default();
+        let written = tokens.cache_write.saturating_add(tokens.cache_write_1h);
+        let added = [tokens.input, tokens.cached_input, written, tokens.output];
         for (sum, added) in counts.tokens.iter_mut().zip(added) {
             *sum = sum.saturating_add(added);
         }
@@ -55,6 +62,12 @@ impl TokenMetrics {
             "tollgate_llm_calls_total",
             help,
             series("basis", &BASES, |it| &it.calls),
+        );
+        let help = "Responses whose counts contradict each other, or that report an unknown kind of usage.";
+        page.counters(
+            "tollgate_llm_usage_anomalies_total",
+            help,
+            series("kind", &ANOMALIES, |it| &it.anomalies),
         );
     }
 }

@@ -5,9 +5,11 @@
 //! `formats/`.
 
 mod call;
+mod content;
 mod fields;
 mod formats;
 mod metrics;
+mod reported;
 mod request;
 mod response;
 mod scanner;

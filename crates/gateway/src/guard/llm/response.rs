@@ -1,61 +1,18 @@
 //! [`ResponseReader`]: finds the usage in a JSON response or a stream of events, in bounded memory.
 
-use super::formats::{Count, Format, Meaning};
-use super::scanner::{Scalar, Scanner};
+use super::formats::{Format, Meaning, is_error};
+use super::reported::Reported;
+use super::scanner::Scanner;
 use bytes::Bytes;
 use flate2::write::{MultiGzDecoder, ZlibDecoder};
 use http::{HeaderMap, header};
 use std::io::{self, Write};
-use tollgate_core::model::llm::TokenCounts;
 
 /// The most bytes of a line that are held back because it may turn out to be the chunk with the usage.
 const HELD_BYTES_MAX: usize = 16 * 1024;
 /// The most compressed bytes that are decoded at once. They can grow a thousandfold.
 const COMPRESSED_BYTES_MAX: usize = 256;
 const DATA: &[u8] = b"data:";
-
-/// What a response has said so far.
-#[derive(Default)]
-pub(super) struct Reported {
-    /// The latest value of each [`Count`]. What is not a whole number counts as the largest.
-    counts: [Option<u64>; Count::Total as usize + 1],
-    is_finished: bool,
-    pub(super) is_of_one_answer: bool,
-    pub(super) text_pieces: u64,
-    pub(super) text_bytes: u64,
-}
-
-impl Reported {
-    fn has(&self, count: Count) -> bool {
-        self.counts[count as usize].is_some()
-    }
-
-    fn has_input(&self) -> bool {
-        self.has(Count::Input) || self.has(Count::OtherInput)
-    }
-
-    pub(super) fn tokens(&self) -> TokenCounts {
-        let of = |count: Count| self.counts[count as usize].unwrap_or(0);
-        let (cached_input, cache_write) = (of(Count::CachedInput), of(Count::CacheWrite));
-        let uncached = of(Count::Input)
-            .saturating_sub(cached_input)
-            .saturating_sub(cache_write);
-        let input = uncached.saturating_add(of(Count::OtherInput));
-        // Some servers count reasoning only in the total.
-        let rest = [input, cached_input, cache_write]
-            .into_iter()
-            .fold(of(Count::Total), u64::saturating_sub);
-        let output = of(Count::Output)
-            .saturating_add(of(Count::OtherOutput))
-            .max(rest);
-        TokenCounts {
-            input,
-            cached_input,
-            cache_write,
-            output,
-        }
-    }
-}
 
 /// The line of an event stream that is being read.
 #[derive(Default)]
@@ -131,18 +88,17 @@ impl ResponseReader {
         self.hides_usage &= self.is_event_stream && self.decoder.is_none();
     }
 
-    /// True if the response is a stream of events whose text can be counted.
-    pub(super) fn is_readable_stream(&self) -> bool {
-        self.is_event_stream && !matches!(self.decoder.as_deref(), Some(Decoder::Unreadable))
+    /// False if the response is compressed in a way that cannot be decoded.
+    pub(super) fn is_readable(&self) -> bool {
+        !matches!(self.decoder.as_deref(), Some(Decoder::Unreadable))
     }
 
-    /// True if the response has reported all its usage, unless more of it follows.
-    pub(super) fn is_exact(&self) -> bool {
+    /// True if the counts so far are the last ones, unless more follow. Some servers end a stream without
+    /// saying that the answer is finished.
+    pub(super) fn has_last_counts(&self, is_complete: bool) -> bool {
         let it = &self.reported;
-        let has_counts = it.has_input() && (it.has(Count::Output) || it.has(Count::Total));
-        has_counts
-            && !self.line.has_usage_in_doubt(&self.scanner)
-            && (it.is_finished || !self.is_event_stream)
+        !self.line.has_usage_in_doubt(&self.scanner)
+            && (it.is_finished || !self.is_event_stream || (is_complete && !it.has_error))
     }
 
     /// Reads the next bytes of the body, and replaces them by what the client gets.
@@ -206,24 +162,20 @@ impl ResponseReader {
 
     fn scan(&mut self, bytes: &[u8]) {
         let (format, reported, line) = (self.format, &mut self.reported, &mut self.line);
-        self.scanner.feed(bytes, |Scalar { path, start, bytes }| {
-            match format.meaning(path) {
-                Some(Meaning::Count(count)) => {
-                    let digits = start.strip_suffix(b".0").unwrap_or(start);
-                    let number = str::from_utf8(digits).ok().and_then(|it| it.parse().ok());
-                    reported.counts[count as usize] = Some(number.unwrap_or(u64::MAX));
-                    line.has_usage = true;
-                }
-                Some(Meaning::UsageOfOneAnswer) => reported.is_of_one_answer = true,
-                Some(meaning) if bytes > 0 => {
+        self.scanner.feed(bytes, |value| {
+            let error = is_error(value.path, value.start).then_some(Meaning::Error);
+            let Some(meaning) = error.or_else(|| format.meaning(value.path, value.start)) else {
+                return;
+            };
+            reported.note(meaning, value);
+            match meaning {
+                Meaning::Count(_) => line.has_usage = true,
+                Meaning::Text | Meaning::Content | Meaning::Error | Meaning::Finished
+                    if value.bytes > 0 =>
+                {
                     line.has_content = true;
-                    reported.is_finished |= meaning == Meaning::Finished;
                     // The last counts may follow in the same event.
                     line.has_usage |= meaning == Meaning::Finished;
-                    if meaning == Meaning::Text {
-                        reported.text_pieces += 1;
-                        reported.text_bytes += bytes;
-                    }
                 }
                 _ => {}
             }

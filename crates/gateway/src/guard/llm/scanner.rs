@@ -16,6 +16,8 @@ pub(super) struct Scalar<'a> {
     /// Its first bytes, without quotes.
     pub(super) start: &'a [u8],
     pub(super) bytes: u64,
+    /// How many documents have begun so far, and how many objects in lists.
+    pub(super) place: (u64, u64),
 }
 
 #[derive(Default)]
@@ -29,6 +31,7 @@ pub(super) struct Scanner {
     is_escaped: bool,
     token: Vec<u8>,
     token_bytes: u64,
+    place: (u64, u64),
 }
 
 impl Scanner {
@@ -84,6 +87,7 @@ impl Scanner {
                 path: &self.path,
                 start: &self.token,
                 bytes: self.token_bytes,
+                place: self.place,
             });
         }
         self.token.clear();
@@ -92,6 +96,8 @@ impl Scanner {
 
     fn punctuation(&mut self, byte: u8) {
         if matches!(byte, b'{' | b'[') {
+            self.place.0 += u64::from(self.depth == 0);
+            self.place.1 += u64::from(byte == b'{' && self.open.last() == Some(&None));
             self.depth += 1;
             if self.depth <= DEPTH_MAX {
                 self.open.push((byte == b'{').then_some(self.path.len()));

@@ -21,12 +21,10 @@ const PLAIN: &str = r#"{"model":"small"}"#;
 const WHOLE: CallEnding = CallEnding {
     has_failed: false,
     is_complete: true,
-    is_hang_up: false,
     lasted: Duration::ZERO,
 };
 const CUT: CallEnding = CallEnding {
     is_complete: false,
-    is_hang_up: true,
     ..WHOLE
 };
 
@@ -58,7 +56,8 @@ fn request(path: &str, body: &str) -> Result<(LlmRequest, String), Problem> {
         _ if path.starts_with("/v1beta") => LlmFormat::Gemini,
         _ => LlmFormat::OpenAi,
     };
-    LlmRequest::read(format, &models, &path.parse().unwrap(), body.as_bytes())
+    let route = serde_json::from_value(json!({"llm": format, "when_short": "refuse"})).unwrap();
+    LlmRequest::read(&route, &models, &path.parse().unwrap(), body.as_bytes())
 }
 
 fn call(path: &str, body: &str, is_stream: bool, encoding: &str) -> LlmCall {
@@ -92,7 +91,7 @@ fn feed(call: &mut LlmCall, response: &[u8], seed: u8) -> Vec<u8> {
 }
 
 fn charge(call: &LlmCall, ending: CallEnding) -> (Basis, [u64; 3]) {
-    let (basis, tokens) = call.tokens(ending);
+    let (basis, [tokens, ..]) = call.passes(ending);
     (basis, [tokens.input, tokens.cached_input, tokens.output])
 }
 
@@ -127,7 +126,8 @@ fn a_sample_that_is_cut_anywhere_costs_something_and_no_more_than_its_hold() {
                 "{name} at {at}"
             );
             assert!(
-                (1..=call.input_max).contains(&(input + cached)) && (1..=100).contains(&output)
+                (1..=call.request.bounds().0).contains(&(input + cached))
+                    && (1..=100).contains(&output)
             );
             feed(&mut call, &[byte], 0);
         }
@@ -157,7 +157,7 @@ fn a_client_that_has_not_asked_for_usage_sees_every_chunk_but_that_one() {
 }
 
 #[test]
-fn a_response_without_credible_usage_costs_its_hold() {
+fn a_response_without_credible_usage_costs_its_hold_or_an_estimate() {
     let usage =
         |output| format!(r#"{{"usage":{{"prompt_tokens":5,"completion_tokens":{output}}}}}"#);
     let quoted = json!({"choices": [{"message": {"content": usage("1")}}]}).to_string();
@@ -167,9 +167,9 @@ fn a_response_without_credible_usage_costs_its_hold() {
         (usage("-1"), hold),
         (usage("99999999999999999999999"), hold),
         (usage("1.5"), hold),
-        (quoted, hold),
-        ("<html>".to_owned(), hold),
-        ("[".repeat(100_000), hold),
+        (quoted, (Basis::Estimated, [5, 0, 15])),
+        ("<html>".to_owned(), (Basis::Estimated, [5, 0, 0])),
+        ("[".repeat(100_000), (Basis::Estimated, [5, 0, 0])),
     ] {
         let mut call = call(CHAT, PLAIN, false, "identity");
         feed(&mut call, response.as_bytes(), 11);
@@ -227,9 +227,9 @@ fn the_forwarded_request_carries_the_limit_that_was_held() {
         ("/v1/embeddings", PLAIN, 0, json!({"max_tokens": null})),
         (
             MESSAGES,
-            r#"{"model":"small","max_tokens":9000,"thinking":{"budget_tokens":2000}}"#,
+            r#"{"model":"small","max_tokens":9000}"#,
             100,
-            json!({"max_tokens": 100, "thinking": {"budget_tokens": 99}}),
+            json!({"max_tokens": 100}),
         ),
         (
             GEMINI,
@@ -259,7 +259,7 @@ fn a_client_cannot_lower_its_input_by_forcing_an_estimate() {
         true,
         "identity",
     );
-    assert_eq!(charge(&outside, CUT), (Basis::Estimated, [8000, 0, 1]));
+    assert!(outside.needs_report() && !call(CHAT, PLAIN, true, "identity").needs_report());
     let several = r#"{"model":"small","n":2}"#;
     let mut call = call(CHAT, several, true, "identity");
     feed(&mut call, sample("chat.sse").as_bytes(), 0);
@@ -279,6 +279,22 @@ fn outside_content_holds_the_whole_context() {
             r#""messages":[{"content":[{"type":"text","image\u005furl":"a"}]}]"#,
         ),
         ("/v1/responses", r#""previous_response_id":"a""#),
+        ("/v1/responses", r#""input":[{"id":"msg_a"}]"#),
+        ("/v1/responses", r#""prompt":{"id":"pmpt_a"}"#),
+        (
+            CHAT,
+            r#""messages":[{"content":[{"type":"text","type":"file"}]}]"#,
+        ),
+        (CHAT, r#""messages":[{"content":[{"type":"hologram"}]}]"#),
+        (
+            CHAT,
+            r#""messages":[{"role":"assistant","audio":{"id":"a"}}]"#,
+        ),
+        (CHAT, r#""enable_search":true"#),
+        (
+            MESSAGES,
+            r#""messages":[{"content":[{"type":"document","source":{"type":"url"}}]}]"#,
+        ),
         (MESSAGES, r#""tools":[{"type":"web_search_20250305"}]"#),
         (
             GEMINI,

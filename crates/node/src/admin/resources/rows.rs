@@ -80,13 +80,12 @@ pub(super) async fn read<T: Row>(state: &AdminState, resource: &Resource) -> Res
 }
 
 pub(super) fn route(catalog: &Catalog, route: &Route) -> api::Route {
-    let (llm, when_short) = catalog
-        .llm_route(&route.id)
-        .map(|it| (it.llm, it.when_short))
-        .unzip();
+    let llm = catalog.llm_route(&route.id);
     api::Route {
-        llm,
-        when_short,
+        llm: llm.map(|it| it.llm),
+        when_short: llm.map(|it| it.when_short),
+        model: llm.and_then(|it| it.model.clone()),
+        text_fields: llm.iter().flat_map(|it| it.text_fields.clone()).collect(),
         ..route.show()
     }
 }

@@ -188,7 +188,7 @@ async fn read(
     }
     for route in newer_rows(node, "routes").await? {
         let llm = route.get("llm").map(|_| row(route.clone())).transpose()?;
-        file.add_route_with(&row(route)?, llm);
+        file.add_route_with(&row(route)?, llm.as_ref());
     }
     match node.get::<ModelList>("/admin/v1/models").await {
         // A node of release 0.2.0 has no models.

@@ -161,7 +161,7 @@ fn a_refusal_says_what_was_needed_and_what_remains() {
     };
     assert_eq!(cost(800)["allowed"], true);
     let detail = cost(400)["detail"].to_string();
-    let expected = "needs 400 units of `requests`, but the quota `calls` has 200 left";
+    let expected = "needs 400 units of `requests`, but the quota `calls` has about 200 left";
     assert!(detail.contains(expected), "{detail}");
 }
 

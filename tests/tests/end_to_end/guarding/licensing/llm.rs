@@ -123,6 +123,43 @@ fn a_hang_up_costs_the_usage_that_arrives_in_time_or_an_estimate() {
 }
 
 #[test]
+fn a_hang_up_on_a_call_with_an_image_costs_what_the_answer_reports() {
+    let setup = start("hang_up_wait = \"0s\"");
+    let (key, paused) = (setup.key("budget").1, setup.upstream.model.pause());
+    let image = json!({"type": "image_url", "image_url": {"url": "https://example.com/a.png"}});
+    let body = json!({"model": "small", "stream": true, "max_tokens": 40, "messages": [{"content": [image]}]});
+    let mut call = send(setup.proxy, &key, &body.to_string(), "x-user: a");
+    assert!(call.head().status == 200 && call.chunk().is_some());
+    drop(call);
+    // This call of the same proxy is settled after its own hang-up, which came later.
+    let text = setup.key("budget").1;
+    drop(begin(setup.proxy, &text));
+    setup.await_usage(&text, &json!({"requests": 1, "tokens": 9 + 3, "spend": 9}));
+    drop(paused);
+    setup.await_usage(&key, &json!({"requests": 1, "tokens": 50, "spend": 83}));
+}
+
+#[test]
+fn a_budget_that_running_calls_hold_is_not_called_spent() {
+    let setup = start("");
+    let (key, _paused) = (setup.key("budget").1, setup.upstream.model.pause());
+    let large = r#"{"model":"small","stream":true,"n":30}"#;
+    let mut running = send(setup.proxy, &key, large, "x-user: a");
+    assert_eq!(running.head().status, 200);
+    for front in [setup.proxy, setup.second_proxy] {
+        let refused = chat(front, &key, large);
+        let problem = refused.problem(429);
+        assert_eq!(problem["error"]["code"], "rate_limit_exceeded", "{problem}");
+        assert_eq!(refused.header("x-should-retry"), None);
+        let detail = problem["detail"].as_str().unwrap();
+        assert!(
+            detail.contains("has about 49706 left") || detail.contains("has less than that left"),
+            "{detail}"
+        );
+    }
+}
+
+#[test]
 fn a_stream_that_the_upstream_cuts_costs_an_estimate() {
     let setup = start("");
     let (key, paused) = (setup.key("budget").1, setup.upstream.model.pause());

@@ -1,4 +1,5 @@
-//! The providers' own SDKs call a real model server through the proxy, with the catalog of `init --llm`.
+//! The providers' own SDKs call a real model server and a strict imitation of each provider through the proxy,
+//! with the catalog of `init --llm`.
 
 use super::{Setup, licenses};
 use crate::process::{Exit, Process, get, run, until};
@@ -52,4 +53,44 @@ fn the_statement_equals_the_usage_that_the_sdks_saw() {
         .map(|it| (it["meter"].as_str().unwrap(), it["units"].clone()))
         .collect();
     assert_eq!(billed, seen);
+}
+
+#[test]
+#[ignore = "needs the providers' SDKs: run `cargo xtask llm-sdks`"]
+fn the_sdks_hold_conversations_on_the_free_plan_and_every_request_stays_valid() {
+    if is_missing("llama") {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    assert_eq!(run(dir.path(), &["init", "--llm"], &[]).exit(), Exit::Ok);
+    let catalog = std::fs::read_to_string(dir.path().join("tollgate.toml")).unwrap();
+    assert!(catalog.contains("context = 32_768"));
+    let mut setup =
+        Setup::with_catalog(&catalog.replace("context = 32_768", "context = 200_000")).patient();
+    let address = setup.front;
+    setup.start_edge(
+        "",
+        &format!("upstream = \"http://{address}\"\nhang_up_wait = \"0s\""),
+    );
+
+    let [(id, key), (stopped_id, stopped)] = [(); 2].map(|()| setup.key("acme-free"));
+    let mut conversations = python("llama");
+    conversations
+        .arg(root().join("tests/tools/llama/conversations.py"))
+        .args([
+            &format!("http://{}", setup.proxy),
+            &address.to_string(),
+            &key,
+            &stopped,
+        ]);
+    let seen: Value = serde_json::from_str(&must_succeed(&mut conversations)).unwrap();
+    let usage = until("the usage of all calls", || {
+        let usage = setup.usage_by_key();
+        let has = |id: &str, calls: &str| usage[id]["requests"] == seen[calls];
+        (has(&id, "calls") && has(&stopped_id, "stops")).then_some(usage)
+    });
+    assert_eq!(usage[&id]["tokens"], seen["tokens"]);
+    // Four short conversations were stopped after their first words.
+    let stopped = usage[&stopped_id]["tokens"].as_u64().unwrap();
+    assert!((1..2000).contains(&stopped), "{stopped}");
 }

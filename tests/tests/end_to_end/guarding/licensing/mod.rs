@@ -12,6 +12,7 @@ mod hang_ups;
 mod identity;
 mod limits;
 mod llm;
+mod llm_providers;
 mod llm_sdks;
 mod reports;
 mod routes;

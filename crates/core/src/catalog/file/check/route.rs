@@ -84,6 +84,8 @@ impl Check {
                 ("charge_on", &entry.charge_on),
                 ("llm", &entry.llm),
                 ("when_short", &entry.when_short),
+                ("model", &entry.model),
+                ("text_fields", &entry.text_fields),
             ] {
                 let help = format!(
                     "a public route has no caller to check or charge: remove {word} or public"

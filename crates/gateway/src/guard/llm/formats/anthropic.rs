@@ -1,7 +1,8 @@
 //! The messages of Anthropic.
 
 use super::{
-    Asked, Count, Fields, Format, Meaning, has_key, is_all_text, read_shared, write_limits,
+    Asked, Content, Count, Fields, Format, Meaning, SHARED_MEMBERS, for_each_element, other_usage,
+    read_shared, thinking_budget, unknown_endpoint, write_limits,
 };
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -9,59 +10,84 @@ use tollgate_core::model::llm::Model;
 
 pub(super) struct Anthropic;
 
+/// The members of a request that make the server add no input. `thread` is looked at separately.
+const MEMBERS: &str = "messages system stop_sequences output_config output_format inference_geo speed \
+    compaction diagnostics server_timeout_minutes user_profile_id thread";
+/// The lowest budget for thinking, and the room that a lowered limit leaves for the answer beside it.
+const THINKING_MIN: u64 = 1024;
+const ANSWER_MIN: u64 = 256;
+
 impl Format for Anthropic {
-    fn read(&self, path: &str, _: &str, body: &mut Fields<'_>) -> Result<Asked, String> {
-        let is_text = ["mcp_servers", "container"]
-            .iter()
-            .all(|key| body.json(key).is_none())
-            && is_all_text(body, &["messages", "system"], is_text_of_message)
-            && is_all_text(body, &["tools"], |path, value| match path {
-                "/type" => value == "custom",
-                _ => has_key(
-                    path,
-                    0,
-                    &[
-                        "name",
-                        "description",
-                        "input_schema",
-                        "input_examples",
-                        "strict",
-                        "cache_control",
-                    ],
-                ),
-            });
-        read_shared(path, body, !is_text)
+    fn read(
+        &self,
+        (path, _): (&str, &str),
+        body: &mut Fields<'_>,
+        content: &mut Content,
+    ) -> Result<Asked, String> {
+        let is_free = path.ends_with("/messages/count_tokens");
+        if !is_free && !path.ends_with("/messages") {
+            return Err(unknown_endpoint("/messages or /messages/count_tokens"));
+        }
+        content.read_top(body, &[SHARED_MEMBERS, MEMBERS]);
+        content.read(body, &["messages", "system"]);
+        if body.json("thread").is_some()
+            && body.object("thread")?.word("type").as_deref() != Some("create")
+        {
+            content.note_outside("thread", "");
+        }
+        let has_budget = !body
+            .object("thinking")?
+            .counts(&["budget_tokens"])?
+            .is_empty();
+        Ok(Asked {
+            is_free,
+            limit_min: u64::from(has_budget) * (THINKING_MIN + ANSWER_MIN),
+            compacts: compacts(body)?,
+            ..read_shared(path, body)?
+        })
     }
 
     fn limit(&self, _: &str, body: &mut Fields<'_>, _: &Model, tokens: u64) {
+        let asked = body.counts(&["max_tokens"]).unwrap_or_default().pop();
         write_limits(body, &["max_tokens"], tokens);
-        // The provider refuses a request whose budget for thinking is not below its limit.
         let mut thinking = body.object("thinking").unwrap_or_default();
-        if thinking
+        if let Some(budget) = thinking
             .counts(&["budget_tokens"])
-            .is_ok_and(|it| it.first() >= Some(&tokens))
+            .unwrap_or_default()
+            .pop()
         {
-            thinking.set("budget_tokens", &tokens.saturating_sub(1));
+            thinking.set(
+                "budget_tokens",
+                &thinking_budget(budget, (asked, tokens), THINKING_MIN),
+            );
             let thinking = thinking.to_string();
             body.set("thinking", &thinking);
         }
     }
 
-    fn meaning(&self, path: &[u8]) -> Option<Meaning> {
-        Some(match path.strip_prefix(b"/message").unwrap_or(path) {
-            b"/usage/input_tokens" => Meaning::Count(Count::OtherInput),
-            b"/usage/cache_read_input_tokens" => Meaning::Count(Count::CachedInput),
-            b"/usage/cache_creation_input_tokens" => Meaning::Count(Count::CacheWrite),
+    fn meaning(&self, path: &[u8], value: &[u8]) -> Option<Meaning> {
+        let own = path.strip_prefix(b"/message").unwrap_or(path);
+        if let Some(path) = own.strip_prefix(b"/usage/iterations/") {
+            let kind = (path == b"type").then_some(Meaning::KindOfPass);
+            return kind.or(count(path).map(Meaning::CountOfPass));
+        }
+        match own.strip_prefix(b"/usage/") {
             // The count in `message_start` is not that of the answer.
-            b"/usage/output_tokens" if !path.starts_with(b"/message") => {
-                Meaning::Count(Count::Output)
-            }
-            b"/delta/stop_reason" => Meaning::Finished,
-            b"/delta/text" | b"/delta/thinking" | b"/delta/partial_json" | b"/content/text" => {
-                Meaning::Text
-            }
-            _ => return None,
-        })
+            Some(b"output_tokens") if own != path => None,
+            Some(b"service_tier") => Some(Meaning::Tier),
+            Some(b"speed") => (value == b"fast").then_some(Meaning::Tier),
+            Some(path) => (count(path).map(Meaning::Count))
+                .or_else(|| other_usage(path, "ephemeral_5m thinking_tokens web_fetch cost")),
+            None => match own {
+                b"/delta/stop_reason" => Some(Meaning::Finished),
+                b"/delta/text"
+                | b"/delta/thinking"
+                | b"/delta/partial_json"
+                | b"/content/text"
+                | b"/content/thinking" => Some(Meaning::Text),
+                _ => own.starts_with(b"/content/input/").then_some(Meaning::Text),
+            },
+        }
     }
 
     fn error(&self, status: StatusCode, _: &str, message: &str) -> Value {
@@ -78,12 +104,26 @@ impl Format for Anthropic {
     }
 }
 
-fn is_text_of_message(path: &str, value: &str) -> bool {
-    // The result of a tool has blocks of content inside its own.
-    match path.trim_start_matches("/content") {
-        "/type" => matches!(value, "text" | "tool_use" | "tool_result" | "thinking"),
-        "" | "/role" | "/text" | "/id" | "/name" | "/tool_use_id" | "/is_error" | "/thinking"
-        | "/signature" => true,
-        path => has_key(path, 0, &["input", "cache_control", "caller"]),
-    }
+fn count(path: &[u8]) -> Option<Count> {
+    Some(match path {
+        b"input_tokens" => Count::OtherInput,
+        b"cache_read_input_tokens" => Count::CachedInput,
+        b"cache_creation_input_tokens" => Count::CacheWrite,
+        b"cache_creation/ephemeral_1h_input_tokens" => Count::CacheWriteForAnHour,
+        b"output_tokens" => Count::Output,
+        _ => return None,
+    })
+}
+
+/// True unless every edit of the context only clears parts of it.
+fn compacts(body: &Fields<'_>) -> Result<bool, String> {
+    let (management, mut compacts) = (
+        body.object("context_management")?,
+        body.json("compaction").is_some(),
+    );
+    for_each_element(management.json("edits").unwrap_or("[]"), |edit| {
+        let kind = || Fields::parse(edit.as_bytes()).ok()?.word("type");
+        compacts = compacts || !kind().is_some_and(|it| it.starts_with("clear_"));
+    });
+    Ok(compacts)
 }

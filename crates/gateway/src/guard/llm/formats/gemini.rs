@@ -1,6 +1,9 @@
-//! `generateContent` and `streamGenerateContent` of Gemini. Each field may also be spelled in snake case.
+//! The generation, the embeddings and the token counts of Gemini. Each field may also be spelled in snake case.
 
-use super::{Asked, Count, Fields, Format, Meaning, has_key, is_all_text};
+use super::{
+    Asked, Content, Count, Fields, Format, Meaning, for_each_element, other_usage, thinking_budget,
+    unknown_endpoint,
+};
 use http::StatusCode;
 use serde_json::{Value, json};
 use tollgate_core::model::llm::Model;
@@ -10,18 +13,39 @@ pub(super) struct Gemini;
 const CONFIG: &str = "generationConfig";
 const LIMIT: &str = "maxOutputTokens";
 const ANSWERS: &str = "candidateCount";
+const THINKING: &str = "thinkingConfig";
+const BUDGET: &str = "thinkingBudget";
+/// The lowest budget for thinking that every model accepts.
+const THINKING_MIN: u64 = 512;
+/// The members of a request that make the server add no input.
+const MEMBERS: &str = "model contents systemInstruction tools toolConfig safetySettings generationConfig labels \
+    modelArmorConfig serviceTier store content requests taskType title outputDimensionality embedContentConfig";
+
+/// The method of a path such as `/v1beta/models/NAME:generateContent`.
+fn method(path: &str) -> &str {
+    path.rsplit_once(':').map_or("", |(_, method)| method)
+}
+
+fn generates(path: &str) -> bool {
+    matches!(method(path), "generatecontent" | "streamgeneratecontent")
+}
 
 impl Format for Gemini {
-    fn read(&self, path: &str, query: &str, body: &mut Fields<'_>) -> Result<Asked, String> {
-        let call = path
-            .split_once("/models/")
-            .and_then(|(_, call)| call.rsplit_once(':'));
-        let Some((model, "generatecontent" | "streamgeneratecontent")) = call else {
-            return Err(
-                "The path must end in models/NAME:generateContent or :streamGenerateContent."
-                    .to_owned(),
-            );
-        };
+    fn read(
+        &self,
+        (path, query): (&str, &str),
+        body: &mut Fields<'_>,
+        content: &mut Content,
+    ) -> Result<Asked, String> {
+        let is_free = method(path) == "counttokens";
+        if !generates(path)
+            && !is_free
+            && !matches!(method(path), "embedcontent" | "batchembedcontents")
+        {
+            return Err(unknown_endpoint(
+                ":generateContent, :streamGenerateContent, :countTokens, :embedContent or :batchEmbedContents",
+            ));
+        }
         // Other parameters can set fields of the request, or take the usage out of the response.
         if !query
             .split('&')
@@ -33,31 +57,55 @@ impl Format for Gemini {
             );
         }
         body.remove("model");
-        let is_text = body.json("cachedContent").is_none()
-            && is_all_text(body, &["contents", "systemInstruction"], |path, _| is_text_of_content(path))
-            // A tool that the server runs is an object without values, such as `{"googleSearch": {}}`.
-            && body.json("tools").is_none_or(has_only_functions);
+        content.read_top(body, &[MEMBERS]);
+        content.read(
+            body,
+            &["contents", "systemInstruction", "content", "requests"],
+        );
+        let mut prompts = 0;
+        for_each_element(body.json("requests").unwrap_or("[]"), |_| prompts += 1);
         let mut config = body.object(CONFIG)?;
         config.respell(LIMIT);
         config.respell(ANSWERS);
+        let answers = config.counts(&[ANSWERS])?.pop().unwrap_or(1);
+        let call = path
+            .split_once("/models/")
+            .and_then(|(_, call)| call.rsplit_once(':'));
         Ok(Asked {
-            model: model.to_owned(),
+            model: call.map(|(model, _)| model.to_owned()),
+            is_free,
+            takes_limit: generates(path),
             limit: config.counts(&[LIMIT])?.pop(),
-            prompts: 1,
-            answers: config.counts(&[ANSWERS])?.pop().unwrap_or(1),
-            has_outside_content: !is_text,
-            hides_usage: false,
+            prompts: if generates(path) { 1 } else { prompts.max(1) },
+            answers: if generates(path) { answers } else { 0 },
+            tier: body.word("serviceTier").map(|it| it.to_ascii_lowercase()),
+            ..Asked::default()
         })
     }
 
-    fn limit(&self, _: &str, body: &mut Fields<'_>, _: &Model, tokens: u64) {
+    fn limit(&self, path: &str, body: &mut Fields<'_>, _: &Model, tokens: u64) {
+        if !generates(path) {
+            return;
+        }
         let mut config = body.object(CONFIG).unwrap_or_default();
+        config.respell(LIMIT);
+        let asked = config.counts(&[LIMIT]).unwrap_or_default().pop();
         config.set(LIMIT, &tokens);
+        let mut thinking = config.object(THINKING).unwrap_or_default();
+        thinking.respell(BUDGET);
+        if let Some(budget) = thinking.counts(&[BUDGET]).unwrap_or_default().pop() {
+            thinking.set(
+                BUDGET,
+                &thinking_budget(budget, (asked, tokens), THINKING_MIN),
+            );
+            let thinking = thinking.to_string();
+            config.set(THINKING, &thinking);
+        }
         let config = config.to_string();
         body.set(CONFIG, &config);
     }
 
-    fn meaning(&self, path: &[u8]) -> Option<Meaning> {
+    fn meaning(&self, path: &[u8], _: &[u8]) -> Option<Meaning> {
         Some(match path {
             b"/usageMetadata/promptTokenCount" => Meaning::Count(Count::Input),
             b"/usageMetadata/toolUsePromptTokenCount" => Meaning::Count(Count::OtherInput),
@@ -65,9 +113,11 @@ impl Format for Gemini {
             b"/usageMetadata/candidatesTokenCount" => Meaning::Count(Count::Output),
             b"/usageMetadata/thoughtsTokenCount" => Meaning::Count(Count::OtherOutput),
             b"/usageMetadata/totalTokenCount" => Meaning::Count(Count::Total),
+            b"/usageMetadata/serviceTier" => Meaning::Tier,
             b"/candidates/finishReason" | b"/promptFeedback/blockReason" => Meaning::Finished,
             b"/candidates/content/parts/text" => Meaning::Text,
-            _ => return None,
+            _ if path.starts_with(b"/candidates/content/parts/functionCall/") => Meaning::Text,
+            _ => other_usage(path.strip_prefix(b"/usageMetadata/")?, "Details cost")?,
         })
     }
 
@@ -81,23 +131,4 @@ impl Format for Gemini {
         };
         json!({ "code": status.as_u16(), "message": message, "status": name })
     }
-}
-
-fn is_text_of_content(path: &str) -> bool {
-    matches!(
-        path,
-        "/role" | "/parts/text" | "/parts/thought" | "/parts/thoughtSignature"
-    ) || has_key(path, 1, &["functionCall", "function_call"])
-        || (has_key(path, 1, &["functionResponse", "function_response"])
-            && has_key(path, 2, &["id", "name", "response"]))
-}
-
-fn has_only_functions(tools: &str) -> bool {
-    #[derive(serde::Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Functions {
-        #[serde(rename = "functionDeclarations", alias = "function_declarations")]
-        _declarations: serde::de::IgnoredAny,
-    }
-    serde_json::from_str::<Vec<Functions>>(tools).is_ok()
 }

@@ -4,8 +4,9 @@ mod anthropic;
 mod gemini;
 mod openai;
 
-use super::fields::Fields;
-use super::scanner::{Scalar, Scanner};
+use super::content::Content;
+use super::fields::{Fields, WORD_JSON_BYTES_MAX, for_each_element};
+use crate::guard::SHOULD_RETRY;
 use crate::problem::Problem;
 use http::StatusCode;
 use serde_json::Value;
@@ -14,14 +15,20 @@ use tollgate_core::model::llm::{LlmFormat, Model};
 
 /// A provider's API. An error is a sentence for the client.
 pub(super) trait Format: Sync {
-    /// Reads a request. `path` is decoded. It may change the request so that the response has its usage.
-    fn read(&self, path: &str, query: &str, body: &mut Fields<'_>) -> Result<Asked, String>;
+    /// Reads a request with this path and query, and notes its input in `content`. The path is decoded.
+    fn read(
+        &self,
+        target: (&str, &str),
+        body: &mut Fields<'_>,
+        content: &mut Content,
+    ) -> Result<Asked, String>;
 
-    /// Writes the most output tokens of each answer into a request that [`Self::read`] has accepted.
+    /// Writes the most output tokens of each answer into a request that [`Self::read`] has accepted, and asks
+    /// for its usage.
     fn limit(&self, path: &str, body: &mut Fields<'_>, model: &Model, tokens: u64);
 
-    /// What the value at this path of a response or of a streamed event means.
-    fn meaning(&self, path: &[u8]) -> Option<Meaning>;
+    /// What the value at this path of a response or of a streamed event means. `value` is its beginning.
+    fn meaning(&self, path: &[u8], value: &[u8]) -> Option<Meaning>;
 
     /// The member `error` of a refusal.
     fn error(&self, status: StatusCode, reason: &str, message: &str) -> Value;
@@ -36,27 +43,48 @@ pub(super) fn of(format: LlmFormat) -> &'static dyn Format {
 }
 
 /// Adds the member that a provider's SDKs read to a problem document.
-pub(crate) fn with_error(format: LlmFormat, problem: Problem) -> Problem {
-    let reason = problem
-        .member("reason")
-        .and_then(Value::as_str)
-        .unwrap_or("request_failed");
+pub(crate) fn with_error(format: LlmFormat, mut problem: Problem) -> Problem {
+    let is_final = problem.headers_mut().contains_key(SHOULD_RETRY);
+    let reason = match problem.member("reason").and_then(Value::as_str) {
+        // Running calls hold the rest of the budget. Clients give up if they are told that it is spent.
+        Some("quota_exceeded") if !is_final => "rate_limited",
+        reason => reason.unwrap_or("request_failed"),
+    };
     let error = of(format).error(problem.status(), reason, problem.detail());
     problem.with("error", error)
 }
 
 /// What a request asks for.
+#[derive(Default)]
 pub(super) struct Asked {
-    pub(super) model: String,
+    pub(super) model: Option<String>,
+    /// True for an endpoint that only counts tokens.
+    pub(super) is_free: bool,
+    /// False if the endpoint has no field for a limit.
+    pub(super) takes_limit: bool,
     /// The client's limit for each answer.
     pub(super) limit: Option<u64>,
+    /// The lowest limit that the provider accepts for this request.
+    pub(super) limit_min: u64,
+    /// True if servers may count the limit against the context.
+    pub(super) shares_context: bool,
     pub(super) prompts: u64,
     /// The number of answers to each prompt, which is 0 for embeddings.
     pub(super) answers: u64,
-    /// True if the input has or names something other than text, so that its size says nothing.
-    pub(super) has_outside_content: bool,
-    /// True if Tollgate has asked for a chunk with the usage, and the client has not.
+    pub(super) tier: Option<String>,
+    /// True if the server may first summarize the input, in a pass of its own.
+    pub(super) compacts: bool,
+    pub(super) advisor: Option<Advisor>,
+    /// True if the request is for a stream, and the client has not asked for a chunk with the usage.
     pub(super) hides_usage: bool,
+}
+
+/// A second model that a tool lets the server ask.
+pub(super) struct Advisor {
+    pub(super) model: String,
+    /// The most output tokens of each use.
+    pub(super) limit: Option<u64>,
+    pub(super) uses: u64,
 }
 
 /// The meaning of a value in a response.
@@ -64,6 +92,15 @@ pub(super) struct Asked {
 pub(super) enum Meaning {
     /// A number of tokens so far. A later value replaces it.
     Count(Count),
+    /// A number of tokens of an entry in the list of passes, and the kind of that entry.
+    CountOfPass(Count),
+    KindOfPass,
+    /// A number in the usage that is not known.
+    UnknownUsage,
+    /// The service tier that has served the request.
+    Tier,
+    /// A part of an error.
+    Error,
     /// A piece of the answer.
     Text,
     /// An answer is complete.
@@ -83,6 +120,11 @@ pub(super) enum Count {
     OtherInput,
     CachedInput,
     CacheWrite,
+    /// The part of [`Self::CacheWrite`] that is kept for an hour.
+    CacheWriteForAnHour,
+    /// Tokens of a cache that may or may not be part of [`Self::Input`]. Only the total tells.
+    OuterCachedInput,
+    OuterCacheWrite,
     Output,
     /// Output that is in no other count.
     OtherOutput,
@@ -100,13 +142,13 @@ const OTHER_LIMITS: [&str; 7] = [
     "max_tokens_to_sample",
 ];
 
-/// The longest name of a model, with room for escapes.
-const MODEL_JSON_BYTES_MAX: usize = 4096;
-/// How much of a value's path is looked at.
-const PATH_BYTES_MAX: usize = 127;
+/// The members of a request that all servers with the formats of OpenAI or Anthropic take to be settings.
+const SHARED_MEMBERS: &str = "model stream temperature top_p top_k metadata tools tool_choice thinking \
+    cache_control context_management service_tier max_tokens max_completion_tokens max_output_tokens \
+    n_predict num_predict max_new_tokens max_tokens_to_sample n best_of n_cmpl";
 
 /// Reads the fields that the formats of OpenAI and Anthropic share.
-fn read_shared(path: &str, body: &Fields<'_>, has_outside_content: bool) -> Result<Asked, String> {
+fn read_shared(path: &str, body: &Fields<'_>) -> Result<Asked, String> {
     // With these, a router or a server would take the model or the limit from somewhere else.
     let indirect = ["models", "fallbacks", "extra_body", "sampling_params"];
     if let Some(key) = indirect.into_iter().find(|key| body.json(key).is_some()) {
@@ -122,20 +164,74 @@ fn read_shared(path: &str, body: &Fields<'_>, has_outside_content: bool) -> Resu
     }
     if body
         .json("model")
-        .is_some_and(|it| it.len() > MODEL_JSON_BYTES_MAX)
+        .is_some_and(|it| it.len() > WORD_JSON_BYTES_MAX)
     {
         return Err("The name in `model` is too long.".to_owned());
     }
+    // A limit of 0 fills a cache or echoes the prompt. For a chat, some servers take it to mean "no limit".
+    let has_zero = body.json("max_tokens") == Some("0")
+        && (path.ends_with("/messages")
+            || (path.ends_with("/completions") && !path.ends_with("/chat/completions")));
+    let fast = body.word("speed").filter(|it| it == "fast");
     Ok(Asked {
-        model: body
-            .get("model", "a string")?
-            .ok_or("The field `model` is required.")?,
-        limit: body.counts(&OTHER_LIMITS)?.into_iter().min(),
+        model: body.get("model", "a string")?,
+        takes_limit: true,
+        limit: body
+            .counts(&OTHER_LIMITS)?
+            .into_iter()
+            .chain(has_zero.then_some(0))
+            .min(),
         prompts: 1,
         answers,
-        has_outside_content,
-        hides_usage: false,
+        tier: fast
+            .or(body.word("service_tier"))
+            .map(|it| it.to_ascii_lowercase()),
+        advisor: advisor(body)?,
+        ..Asked::default()
     })
+}
+
+/// The advisor among a request's tools. `OpenRouter` has its settings in `parameters`.
+fn advisor(body: &Fields<'_>) -> Result<Option<Advisor>, String> {
+    let mut found = Ok(None);
+    for_each_element(body.json("tools").unwrap_or("[]"), |json| {
+        if json.starts_with('{')
+            && let Ok(known) = &mut found
+        {
+            found = match (read_advisor(json), known.take()) {
+                (Ok(Some(_)), Some(_)) => {
+                    Err("This API accepts only one advisor in `tools`.".to_owned())
+                }
+                (advisor, known) => advisor.map(|it| it.or(known)),
+            };
+        }
+    });
+    found
+}
+
+fn read_advisor(json: &str) -> Result<Option<Advisor>, String> {
+    let tool = Fields::parse(json.as_bytes()).map_err(|error| format!("{error} See `tools`."))?;
+    if !tool.word("type").is_some_and(|it| it.contains("advisor")) {
+        return Ok(None);
+    }
+    let parameters = tool.object("parameters")?;
+    let settings = if tool.json("model").is_some() {
+        &tool
+    } else {
+        &parameters
+    };
+    Ok(Some(Advisor {
+        model: settings
+            .word("model")
+            .ok_or("An advisor in `tools` must name its `model`.")?,
+        limit: settings.counts(&OTHER_LIMITS)?.into_iter().max(),
+        uses: settings.counts(&["max_uses"])?.pop().unwrap_or(1),
+    }))
+}
+
+/// The refusal of a path that is none of these endpoints.
+fn unknown_endpoint(endpoints: &str) -> String {
+    format!("This API cannot count the tokens of this endpoint. The path must end in {endpoints}.")
 }
 
 /// Writes the limit into the `standard` fields, and into each other limit that the client has sent.
@@ -147,27 +243,32 @@ fn write_limits(body: &mut Fields<'_>, standard: &[&str], tokens: u64) {
     }
 }
 
-/// True if `is_text` holds for every value in these fields. What is not known to be text counts as outside
-/// content, so that an unusual spelling can only raise the hold.
-fn is_all_text(body: &Fields<'_>, keys: &[&str], is_text: impl Fn(&str, &str) -> bool) -> bool {
-    let mut holds = true;
-    for json in keys.iter().filter_map(|key| body.json(key)) {
-        Scanner::default().feed(json.as_bytes(), |Scalar { path, start, .. }| {
-            // A path can be a thousand times as long as its value, and only its first keys matter.
-            let path = &path[..path.len().min(PATH_BYTES_MAX)];
-            holds = holds
-                && is_text(
-                    &String::from_utf8_lossy(path),
-                    &String::from_utf8_lossy(start),
-                );
-        });
-    }
-    holds
+/// The budget for thinking when the limit changes from `asked` to `limit`. It keeps its share, so that there
+/// is room for an answer, but stays at the provider's `minimum` or above.
+fn thinking_budget(budget: u64, (asked, limit): (Option<u64>, u64), minimum: u64) -> u64 {
+    let share = match asked {
+        Some(asked) => budget.saturating_mul(limit) / asked.max(1),
+        None if budget >= limit => limit / 2,
+        None => budget,
+    };
+    share.max(minimum).min(budget)
 }
 
-/// True if the path has one of these keys at this position.
-fn has_key(path: &str, position: usize, keys: &[&str]) -> bool {
-    path.split('/')
-        .nth(position + 1)
-        .is_some_and(|key| keys.contains(&key))
+/// True if this value of a response, in any format, says that the call has failed.
+pub(super) fn is_error(path: &[u8], value: &[u8]) -> bool {
+    match path.strip_prefix(b"/response").unwrap_or(path) {
+        b"/type" | b"/choices/finish_reason" => value == b"error",
+        b"/status" => value == b"failed",
+        path => path == b"/error" || path.starts_with(b"/error/"),
+    }
+}
+
+/// The meaning of a value in the usage that is no count. It is unknown unless its path has one of the words
+/// of values that cost nothing more, such as durations and the parts of a count.
+fn other_usage(path: &[u8], harmless: &str) -> Option<Meaning> {
+    let path = String::from_utf8_lossy(path);
+    let is_harmless = harmless
+        .split_ascii_whitespace()
+        .any(|word| path.contains(word));
+    (!is_harmless).then_some(Meaning::UnknownUsage)
 }

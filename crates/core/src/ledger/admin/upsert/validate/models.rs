@@ -34,6 +34,7 @@ impl<'a> Validator<'a> {
         );
         self.model_references(&stated);
         self.model_names(&all);
+        self.models_of_routes(items, &all);
 
         let stored = catalog
             .routes()
@@ -75,6 +76,29 @@ impl<'a> Validator<'a> {
                 what,
                 "count fewer things on one request",
             );
+        }
+    }
+
+    /// A route must name its model by the id, so that a misspelling does not get the price of `*`.
+    fn models_of_routes(&mut self, items: &'a [Item], models: &[&Model]) {
+        let catalog = self.catalog;
+        let kept = catalog.routes().filter(|_| !self.replaces_routes);
+        let kept = kept.filter_map(|it| Some((&it.id, catalog.llm_route(&it.id)?)));
+        let stated = items.iter().filter_map(|item| match item.view() {
+            ItemView::Route(route, llm) => Some((&route.id, llm?)),
+            _ => None,
+        });
+        let routes: Vec<_> = kept.chain(stated).collect();
+        let ids: BTreeSet<_> = models.iter().map(|it| it.id.as_str()).collect();
+        for (id, llm) in routes {
+            if let Some(model) = llm.model.as_deref().filter(|it| !ids.contains(it)) {
+                self.misspelled(
+                    format!("route[{id}].model"),
+                    (model, ids.iter().copied()),
+                    "the id of a model",
+                    "add a [[model]] with this id",
+                );
+            }
         }
     }
 

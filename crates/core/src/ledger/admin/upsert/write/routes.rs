@@ -6,11 +6,13 @@ use crate::model::account::Name;
 use crate::model::limiter::namespace::NamespacePart;
 use crate::model::llm::{LlmRoute, Model};
 use crate::model::routes::{PathRules, Route};
+use crate::protocol::needs::protocol_of_model;
+use crate::protocol::version::EDGE_PROTOCOL_5;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-type StatedRoute<'a> = (&'a Route, Option<LlmRoute>);
+type StatedRoute<'a> = (&'a Route, Option<&'a LlmRoute>);
 pub(super) type StatedRoutes<'a> = BTreeMap<&'a Name, StatedRoute<'a>>;
 
 fn stored<'a>(catalog: &'a Catalog, id: &Name) -> Option<StatedRoute<'a>> {
@@ -41,6 +43,10 @@ impl CatalogWriter<'_> {
     pub(super) fn model(&mut self, id: &str, model: Option<&Model>) {
         let before = self.ledger.catalog.model(id);
         if before != model {
+            // An older edge must stop serving every caller, or may serve them again.
+            let is_new =
+                |it: Option<&Model>| it.is_some_and(|it| protocol_of_model(it) >= EDGE_PROTOCOL_5);
+            self.affects_all |= is_new(before) != is_new(model);
             let [before, after] = [before, model].map(|it| it.map(|it| json!(it)));
             self.append_audit_entry(before, after, format!("model/{id}"));
             let catalog = &mut self.ledger.catalog;
@@ -77,7 +83,7 @@ impl CatalogWriter<'_> {
     }
 
     pub(super) fn replace_routes(&mut self, routes: &StatedRoutes<'_>) {
-        let kinds = |catalog: &Catalog| (catalog.has_routes(), catalog.has_llm_routes());
+        let kinds = |catalog: &Catalog| (catalog.has_routes(), catalog.llm_protocol());
         let (changed, had) = (self.changed, kinds(&self.ledger.catalog));
         let known = self.ledger.catalog.routes().map(|it| it.id.clone());
         for id in known
@@ -94,7 +100,7 @@ impl CatalogWriter<'_> {
                 let (before, after) = (before.map(view), view((route, llm)));
                 self.append_audit_entry(before, Some(after), format!("route/{id}"));
                 self.ledger.catalog.put_route(Arc::new(route.clone()));
-                self.ledger.catalog.set_llm_route(id.clone(), llm);
+                self.ledger.catalog.set_llm_route(id.clone(), llm.cloned());
             }
         }
         if self.changed != changed {
