@@ -117,9 +117,9 @@ ENDPOINTS = {
     "/v1/responses/input_tokens": count(input_token_count_params.InputTokenCountParams),
     "/v1/messages": messages,
     "/v1/messages/count_tokens": count(message_count_tokens_params.MessageCountTokensParams),
-    "/v1beta/models/small:generateContent": generate,
-    "/v1beta/models/small:streamGenerateContent?alt=sse": generate,
-    "/v1beta/models/small:countTokens": lambda body: {"totalTokens": INPUT},
+    "/v1/models/small:generateContent": generate,
+    "/v1/models/small:streamGenerateContent?alt=sse": generate,
+    "/v1/models/small:countTokens": lambda body: {"totalTokens": INPUT},
 }
 
 

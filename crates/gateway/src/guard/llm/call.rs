@@ -71,9 +71,27 @@ impl LlmCall {
         reported.has_error && reported.text_pieces == 0 && self.exact(false).is_none()
     }
 
-    /// True while only the rest of the response can tell the size of the input.
+    /// True while an estimate could be far from what only the rest of the response tells.
     pub(crate) fn needs_report(&self) -> bool {
-        self.request.has_input_of_unknown_size() && self.reported()[0].all_input() == 0
+        let request = &self.request;
+        let is_input_unknown = || request.has_input_of_unknown_size() || self.is_mostly_input();
+        !request.is_free()
+            && (request.may_have_passes()
+                || (self.reported()[0].all_input() == 0 && is_input_unknown()))
+    }
+
+    /// True if the text costs more than the longest answer. How much of it was cached then decides the price.
+    fn is_mostly_input(&self) -> bool {
+        let ([model, ..], (_, output)) = (self.request.models(), self.request.bounds());
+        let input = self.request.text_bytes() / BYTES_PER_TOKEN;
+        let sum = |tokens| -> ExactCost {
+            model
+                .cost
+                .keys()
+                .map(|it| model.bound(it, tokens, None))
+                .sum()
+        };
+        output > 0 && sum((input, 0)) > sum((0, output))
     }
 
     /// Counts the call in the metrics, and returns its cost on each meter.
@@ -160,7 +178,8 @@ impl LlmCall {
                 passes,
             );
         }
-        if ending.has_failed || self.has_failed() {
+        if ending.has_failed || self.has_failed() || (ending.is_complete && !self.response.has_body)
+        {
             return (Basis::Failed, [none; 3]);
         }
         let (input_max, output) = self.request.bounds();

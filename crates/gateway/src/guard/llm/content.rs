@@ -144,7 +144,7 @@ impl Content {
             None if part.members().map(|it| it.0).eq(["id"]) => {
                 self.note_outside("item_reference", json);
             }
-            Some("reasoning") if part.json("encrypted_content").is_none() => {
+            Some("reasoning") if !has_own_reasoning(part) => {
                 self.stored_reasonings += 1;
             }
             Some("tool_reference") => self.tool_references += 1,
@@ -210,6 +210,12 @@ impl Content {
             None => self.read_top(tool, &["functionDeclarations"]),
         }
     }
+}
+
+/// False if an item of reasoning only names what the server has stored.
+fn has_own_reasoning(item: &Fields<'_>) -> bool {
+    item.json("encrypted_content").is_some()
+        || item.json("content").is_some_and(|it| it.contains('{'))
 }
 
 /// The member `type`. One that is no short string is returned as an unknown kind.

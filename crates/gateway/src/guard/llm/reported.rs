@@ -30,7 +30,13 @@ impl Counts {
     fn set(&mut self, count: Count, number: u64) {
         // A server can give its caches in several spellings, and fill only one of them.
         let is_cache = matches!(count, Count::CachedInput | Count::CacheWrite);
-        self.0[count as usize] = Some(number.max(if is_cache { self.of(count) } else { 0 }));
+        // A later event can have zeros for what it does not repeat.
+        let least = if is_cache || number == 0 {
+            self.of(count)
+        } else {
+            0
+        };
+        self.0[count as usize] = Some(number.max(least));
     }
 
     fn add(&mut self, other: &Self) {
@@ -139,7 +145,9 @@ pub(super) struct Reported {
     /// True if it has reported usage of a kind that is not charged, or not at its own price.
     pub(super) has_unknown_usage: bool,
     pub(super) is_of_one_answer: bool,
+    /// How many events had text, and the number of the last one.
     pub(super) text_pieces: u64,
+    last_with_text: u64,
     pub(super) text_bytes: u64,
 }
 
@@ -183,7 +191,8 @@ impl Reported {
             Meaning::Error => self.has_error |= !matches!(start, b"" | b"false" | b"0"),
             Meaning::Finished => self.is_finished |= bytes > 0,
             Meaning::Text if bytes > 0 => {
-                self.text_pieces += 1;
+                self.text_pieces += u64::from(self.last_with_text != place.0);
+                self.last_with_text = place.0;
                 self.text_bytes += bytes;
             }
             Meaning::Tier | Meaning::Text | Meaning::Content => {}

@@ -21,6 +21,10 @@ const TEMPLATE_TOKENS: u64 = 256;
 const DENSE_BYTES_PER_TOKEN: u64 = 3;
 /// A limit that Tollgate adds is never less than the context divided by this, or than `max_output`.
 const CONTEXT_PER_SHORTEST_ANSWER: u64 = 16;
+/// The shortest input that a server compacts by itself.
+const COMPACTED_TOKENS_MIN: u64 = 50_000;
+/// From this size on, a refusal explains that text is held by its bytes.
+const LONG_TEXT_BYTES: u64 = 10_000;
 
 /// A request to a known model.
 pub(crate) struct LlmRequest {
@@ -162,19 +166,41 @@ impl LlmRequest {
 
     /// True if the size of the request tells too little of its input for an estimate.
     pub(super) fn has_input_of_unknown_size(&self) -> bool {
-        !self.asked.is_free && (self.content.outside.is_some() || self.content.images > 0)
+        self.content.outside.is_some() || self.content.images > 0
     }
 
-    /// A sentence that says why the request holds the whole context, if its content makes it do so.
+    /// True if the server may run passes that only the end of its response reports.
+    pub(super) fn may_have_passes(&self) -> bool {
+        self.advisor.is_some() || (self.asked.compacts && self.input_max() >= COMPACTED_TOKENS_MIN)
+    }
+
+    /// A sentence that says why the request holds much more than it will probably use.
     pub(crate) fn cause_of_hold(&self) -> Option<String> {
-        let has_unbounded_image = self.content.images > 0 && self.model.image_tokens.is_none();
-        let named = self.content.outside.as_ref().map(|it| format!("`{it}`"));
-        let cause = named.or(has_unbounded_image.then(|| "an image".to_owned()))?;
-        let context = self.model.context;
-        Some(format!(
-            "Because of {cause}, the size of the input is not known in advance, so the request needs room \
-             for the model's whole context of {context} tokens."
-        ))
+        let (content, model) = (&self.content, &*self.model);
+        let unknown = |cause: &str| {
+            format!(
+                "Because of {cause}, the size of the input is not known in advance, so the request needs room \
+                 for the model's whole context of {} tokens.",
+                model.context
+            )
+        };
+        Some(match (&content.outside, model.image_tokens) {
+            (Some(name), _) => unknown(&format!("`{name}`")),
+            (_, None) if content.images > 0 => unknown("an image"),
+            _ if content.stored_reasonings > 0 => format!(
+                "Each item of reasoning without `encrypted_content` needs room for {} tokens. Leave out those \
+                 of earlier turns.",
+                model.max_output
+            ),
+            (_, Some(tokens)) if content.images > 0 => {
+                format!("Each image needs room for {tokens} tokens.")
+            }
+            _ if self.text_bytes() >= LONG_TEXT_BYTES => {
+                "Text needs room for one token for each byte, but only its real tokens are charged."
+                    .to_owned()
+            }
+            _ => return None,
+        })
     }
 
     fn input_max(&self) -> u64 {

@@ -44,6 +44,7 @@ impl Decoder {
 pub(super) struct ResponseReader {
     format: &'static dyn Format,
     pub(super) reported: Reported,
+    pub(super) has_body: bool,
     is_event_stream: bool,
     /// True if the chunk with the usage is taken out of the stream.
     pub(super) hides_usage: bool,
@@ -60,6 +61,7 @@ impl ResponseReader {
             format,
             hides_usage,
             reported: Reported::default(),
+            has_body: false,
             is_event_stream: false,
             decoder: None,
             scanner: Scanner::default(),
@@ -103,6 +105,7 @@ impl ResponseReader {
 
     /// Reads the next bytes of the body, and replaces them by what the client gets.
     pub(super) fn read(&mut self, data: &mut Bytes) {
+        self.has_body |= !data.is_empty();
         let mut shown = Vec::new();
         let Some(mut decoder) = self.decoder.take() else {
             self.read_decoded(data, &mut shown);

@@ -350,3 +350,38 @@ fn a_last_line_without_an_end_reaches_the_client() {
         assert_eq!(shown, line);
     }
 }
+
+#[test]
+fn a_stop_costs_one_token_for_each_short_chunk_whatever_else_it_has() {
+    for delta in [
+        json!({"content": " the"}),
+        json!({"tool_calls": [{"index": 0, "type": "function", "function": {"arguments": "abc"}}]}),
+        json!({"reasoning": " the", "reasoning_details": [{"type": "reasoning.text", "text": " the"}]}),
+    ] {
+        let mut call = call(CHAT, PLAIN, true, "identity");
+        let event = format!("data: {}\n\n", json!({"choices": [{"delta": delta}]}));
+        feed(&mut call, event.repeat(20).as_bytes(), 5);
+        assert_eq!(
+            charge(&call, CUT),
+            (Basis::Estimated, [5, 0, 20]),
+            "{delta}"
+        );
+    }
+}
+
+#[test]
+fn an_answer_is_read_to_its_end_if_it_has_an_advisor_or_costs_less_than_its_input() {
+    let long = json!({"model": "small", "system": "a".repeat(500)}).to_string();
+    let advised =
+        json!({"model": "small", "tools": [{"type": "advisor_1", "model": "small"}]}).to_string();
+    for (body, needs_it_after_the_start) in [(long, false), (advised, true)] {
+        let mut call = call(MESSAGES, &body, true, "identity");
+        assert!(call.needs_report());
+        feed(
+            &mut call,
+            b"data: {\"message\":{\"usage\":{\"input_tokens\":9}}}\n\n",
+            5,
+        );
+        assert_eq!(call.needs_report(), needs_it_after_the_start);
+    }
+}

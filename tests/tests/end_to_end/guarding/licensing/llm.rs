@@ -171,7 +171,7 @@ fn a_stream_that_the_upstream_cuts_costs_an_estimate() {
     );
     assert!(call.head().status == 200 && call.chunk().is_some());
     drop(paused);
-    setup.await_usage(&key, &json!({"requests": 1, "tokens": 7 + 3, "spend": 8}));
+    setup.await_usage(&key, &json!({"requests": 1, "tokens": 6 + 3, "spend": 8}));
 }
 
 #[test]

@@ -179,7 +179,7 @@ fn text_is_held_as_text_and_what_the_server_adds_is_held_too() {
             ),
             case("stored reasoning", "modest", RESPONSES, reasonings(1)),
             case("much stored reasoning", "modest", RESPONSES, reasonings(7))
-                .gives(json!({"/status": 429})),
+                .gives(json!({"/status": 429, "/said": "item of reasoning"})),
             case(
                 "a new member of a tool",
                 "modest",
@@ -270,6 +270,10 @@ fn every_reported_token_is_charged_and_no_error_or_guess_is() {
             case("zeros", "top", RESPONSES, stored)
                 .answered(zeros)
                 .gives(json!({"/tokens": 11 + 2})),
+            case("an empty stream", "top", CHAT, json!({})).answered(json!([])).gives(json!({"/status": 200, "/tokens": 0})),
+            case("a later zero", "top", MESSAGES, json!({}))
+                .answered(json!([{"message": {"usage": {"input_tokens": 500}}}, {"usage": {"input_tokens": 0, "output_tokens": 5}}]))
+                .gives(json!({"/tokens": 505})),
             chat("Mistral's cache", json!({"num_cached_tokens": 100})).gives(json!({"/spend": 30})),
             chat("DeepSeek's cache", json!({"prompt_cache_hit_tokens": 100}))
                 .gives(json!({"/spend": 30})),
@@ -334,6 +338,8 @@ fn a_forwarded_request_is_valid_for_its_endpoint_and_keeps_its_meaning() {
                 json!({"input": "Name a river in Africa."}),
             )
             .gives(json!({"/status": 429})),
+            case("a router's thinking", "top", CHAT, json!({"max_tokens": 16_384, "min_tokens": 9000, "reasoning": {"max_tokens": 8000}}))
+                .gives(json!({"/forwarded/reasoning/max_tokens": 4000, "/forwarded/min_tokens": 8192})),
             case("a limit of 0", "top", MESSAGES, json!({"max_tokens": 0}))
                 .gives(json!({"/forwarded/max_tokens": 0})),
             case("a long prompt", "top", CHAT, long).gives(json!({"/forwarded/max_tokens": 3985})),

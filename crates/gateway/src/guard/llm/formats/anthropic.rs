@@ -1,8 +1,8 @@
 //! The messages of Anthropic.
 
 use super::{
-    Asked, Content, Count, Fields, Format, Meaning, SHARED_MEMBERS, for_each_element, other_usage,
-    read_shared, thinking_budget, unknown_endpoint, write_limits,
+    Asked, Content, Count, Fields, Format, Meaning, SHARED_MEMBERS, Thinking, asked_limit,
+    for_each_element, other_usage, read_shared, unknown_endpoint, write_limits,
 };
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -13,9 +13,6 @@ pub(super) struct Anthropic;
 /// The members of a request that make the server add no input. `thread` is looked at separately.
 const MEMBERS: &str = "messages system stop_sequences output_config output_format inference_geo speed \
     compaction diagnostics server_timeout_minutes user_profile_id thread";
-/// The lowest budget for thinking, and the room that a lowered limit leaves for the answer beside it.
-const THINKING_MIN: u64 = 1024;
-const ANSWER_MIN: u64 = 256;
 
 impl Format for Anthropic {
     fn read(
@@ -35,34 +32,17 @@ impl Format for Anthropic {
         {
             content.note_outside("thread", "");
         }
-        let has_budget = !body
-            .object("thinking")?
-            .counts(&["budget_tokens"])?
-            .is_empty();
         Ok(Asked {
             is_free,
-            limit_min: u64::from(has_budget) * (THINKING_MIN + ANSWER_MIN),
+            limit_min: Thinking::BUDGET_TOKENS.limit_min(body),
             compacts: compacts(body)?,
             ..read_shared(path, body)?
         })
     }
 
     fn limit(&self, _: &str, body: &mut Fields<'_>, _: &Model, tokens: u64) {
-        let asked = body.counts(&["max_tokens"]).unwrap_or_default().pop();
+        Thinking::BUDGET_TOKENS.lower(body, asked_limit(body), tokens);
         write_limits(body, &["max_tokens"], tokens);
-        let mut thinking = body.object("thinking").unwrap_or_default();
-        if let Some(budget) = thinking
-            .counts(&["budget_tokens"])
-            .unwrap_or_default()
-            .pop()
-        {
-            thinking.set(
-                "budget_tokens",
-                &thinking_budget(budget, (asked, tokens), THINKING_MIN),
-            );
-            let thinking = thinking.to_string();
-            body.set("thinking", &thinking);
-        }
     }
 
     fn meaning(&self, path: &[u8], value: &[u8]) -> Option<Meaning> {

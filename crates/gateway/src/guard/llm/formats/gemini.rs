@@ -1,7 +1,7 @@
 //! The generation, the embeddings and the token counts of Gemini. Each field may also be spelled in snake case.
 
 use super::{
-    Asked, Content, Count, Fields, Format, Meaning, for_each_element, other_usage, thinking_budget,
+    Asked, Content, Count, Fields, Format, Meaning, Thinking, for_each_element, other_usage,
     unknown_endpoint,
 };
 use http::StatusCode;
@@ -13,10 +13,11 @@ pub(super) struct Gemini;
 const CONFIG: &str = "generationConfig";
 const LIMIT: &str = "maxOutputTokens";
 const ANSWERS: &str = "candidateCount";
-const THINKING: &str = "thinkingConfig";
-const BUDGET: &str = "thinkingBudget";
-/// The lowest budget for thinking that every model accepts.
-const THINKING_MIN: u64 = 512;
+const THINKING: Thinking = Thinking {
+    object: "thinkingConfig",
+    field: "thinkingBudget",
+    minimum: 512,
+};
 /// The members of a request that make the server add no input.
 const MEMBERS: &str = "model contents systemInstruction tools toolConfig safetySettings generationConfig labels \
     modelArmorConfig serviceTier store content requests taskType title outputDimensionality embedContentConfig";
@@ -76,6 +77,7 @@ impl Format for Gemini {
             is_free,
             takes_limit: generates(path),
             limit: config.counts(&[LIMIT])?.pop(),
+            limit_min: THINKING.limit_min(&config),
             prompts: if generates(path) { 1 } else { prompts.max(1) },
             answers: if generates(path) { answers } else { 0 },
             tier: body.word("serviceTier").map(|it| it.to_ascii_lowercase()),
@@ -91,16 +93,7 @@ impl Format for Gemini {
         config.respell(LIMIT);
         let asked = config.counts(&[LIMIT]).unwrap_or_default().pop();
         config.set(LIMIT, &tokens);
-        let mut thinking = config.object(THINKING).unwrap_or_default();
-        thinking.respell(BUDGET);
-        if let Some(budget) = thinking.counts(&[BUDGET]).unwrap_or_default().pop() {
-            thinking.set(
-                BUDGET,
-                &thinking_budget(budget, (asked, tokens), THINKING_MIN),
-            );
-            let thinking = thinking.to_string();
-            config.set(THINKING, &thinking);
-        }
+        THINKING.lower(&mut config, asked, tokens);
         let config = config.to_string();
         body.set(CONFIG, &config);
     }

@@ -243,15 +243,55 @@ fn write_limits(body: &mut Fields<'_>, standard: &[&str], tokens: u64) {
     }
 }
 
-/// The budget for thinking when the limit changes from `asked` to `limit`. It keeps its share, so that there
-/// is room for an answer, but stays at the provider's `minimum` or above.
-fn thinking_budget(budget: u64, (asked, limit): (Option<u64>, u64), minimum: u64) -> u64 {
-    let share = match asked {
-        Some(asked) => budget.saturating_mul(limit) / asked.max(1),
-        None if budget >= limit => limit / 2,
-        None => budget,
+/// Where a request states its budget for thinking, and the lowest budget that providers accept there.
+struct Thinking {
+    object: &'static str,
+    field: &'static str,
+    minimum: u64,
+}
+
+/// The room for the answer that a lowered limit leaves beside the thinking.
+const ANSWER_MIN: u64 = 256;
+
+impl Thinking {
+    /// Anthropic's, which routers also accept in a chat.
+    const BUDGET_TOKENS: Self = Self {
+        object: "thinking",
+        field: "budget_tokens",
+        minimum: 1024,
     };
-    share.max(minimum).min(budget)
+
+    fn budget<'a>(&self, owner: &'a Fields<'_>) -> Option<(Fields<'a>, u64)> {
+        let mut object = owner.object(self.object).ok()?;
+        object.respell(self.field);
+        let budget = object.counts(&[self.field]).ok()?.pop()?;
+        Some((object, budget))
+    }
+
+    /// The lowest limit that has room for the thinking and an answer, or 0 without a budget.
+    fn limit_min(&self, owner: &Fields<'_>) -> u64 {
+        self.budget(owner)
+            .map_or(0, |(_, budget)| budget.min(self.minimum) + ANSWER_MIN)
+    }
+
+    /// Lets the budget keep its share when the limit changes from `asked` to `limit`.
+    fn lower(&self, owner: &mut Fields<'_>, asked: Option<u64>, limit: u64) {
+        let Some((mut object, budget)) = self.budget(owner) else {
+            return;
+        };
+        let share = match asked {
+            Some(asked) => budget.saturating_mul(limit) / asked.max(1),
+            None => limit / 4 * 3,
+        };
+        object.set(self.field, &share.max(self.minimum).min(budget));
+        let object = object.to_string();
+        owner.set(self.object, &object);
+    }
+}
+
+/// The lowest of the limits that a request has.
+fn asked_limit(body: &Fields<'_>) -> Option<u64> {
+    body.counts(&OTHER_LIMITS).ok()?.into_iter().min()
 }
 
 /// True if this value of a response, in any format, says that the call has failed.

@@ -1,8 +1,8 @@
 //! The chat completions, completions, responses and embeddings of OpenAI, and of servers that imitate them.
 
 use super::{
-    Asked, Content, Count, Fields, Format, Meaning, SHARED_MEMBERS, for_each_element, other_usage,
-    read_shared, unknown_endpoint, write_limits,
+    Asked, Content, Count, Fields, Format, Meaning, SHARED_MEMBERS, Thinking, asked_limit,
+    for_each_element, other_usage, read_shared, unknown_endpoint, write_limits,
 };
 use http::StatusCode;
 use serde::de::IgnoredAny;
@@ -30,6 +30,15 @@ const HARMLESS_USAGE: &str = "time latency per_second cost context_details reaso
     prediction_tokens cache_miss draft_tokens prompt_tokens_details/image prompt_tokens_details/video";
 /// The lowest `max_output_tokens` that OpenAI accepts.
 const RESPONSE_LIMIT_MIN: u64 = 16;
+/// Where routers take a budget for thinking.
+const THINKING: [Thinking; 2] = [
+    Thinking::BUDGET_TOKENS,
+    Thinking {
+        object: "reasoning",
+        field: "max_tokens",
+        minimum: 1024,
+    },
+];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Endpoint {
@@ -95,12 +104,32 @@ impl Format for OpenAi {
                     (prompts(body.json("input")), 0, false);
             }
         }
+        asked.limit_min = THINKING
+            .iter()
+            .map(|it| it.limit_min(body))
+            .fold(asked.limit_min, u64::max);
         Ok(asked)
     }
 
     fn limit(&self, path: &str, body: &mut Fields<'_>, model: &Model, tokens: u64) {
         let (old, new) = ("max_tokens", "max_completion_tokens");
-        match Endpoint::of(path) {
+        let endpoint = Endpoint::of(path);
+        if !matches!(
+            endpoint,
+            Some(Endpoint::Chat | Endpoint::Completions | Endpoint::Responses)
+        ) {
+            return;
+        }
+        for thinking in &THINKING {
+            thinking.lower(body, asked_limit(body), tokens);
+        }
+        if body
+            .counts(&["min_tokens"])
+            .is_ok_and(|it| it.first() > Some(&tokens))
+        {
+            body.set("min_tokens", &tokens);
+        }
+        match endpoint {
             Some(Endpoint::Chat) => {
                 body.remove(old);
                 body.remove(new);
@@ -108,8 +137,7 @@ impl Format for OpenAi {
                 write_limits(body, &fields, tokens);
             }
             Some(Endpoint::Completions) => write_limits(body, &[old], tokens),
-            Some(Endpoint::Responses) => return write_limits(body, &["max_output_tokens"], tokens),
-            _ => return,
+            _ => return write_limits(body, &["max_output_tokens"], tokens),
         }
         if body.json("stream") == Some("true") && !model.omits_stream_options {
             let mut options = body.object("stream_options").unwrap_or_default();
@@ -135,14 +163,13 @@ impl Format for OpenAi {
                 b"/service_tier" => Meaning::Tier,
                 b"/choices/finish_reason" => Meaning::Finished,
                 b"/timings/predicted_n" => Meaning::UsageOfOneAnswer,
-                b"/choices/delta/role" | b"/choices/message/role" => Meaning::Content,
                 b"/choices/text" | b"/delta" => Meaning::Text,
                 // The last event of a stream repeats the text.
                 b"/output/content/text" | b"/output/arguments" if own == path => Meaning::Text,
                 _ if path.starts_with(b"/choices/delta/")
                     || path.starts_with(b"/choices/message/") =>
                 {
-                    Meaning::Text
+                    part_of_message(path)
                 }
                 _ => other_usage(own.strip_prefix(b"/tool_usage/")?, "")?,
             },
@@ -158,6 +185,20 @@ impl Format for OpenAi {
             _ => ("invalid_request_error", reason),
         };
         json!({ "message": message, "type": kind, "param": null, "code": code })
+    }
+}
+
+/// Only these members of a message are produced by the model. `reasoning_details` repeats `reasoning`.
+fn part_of_message(path: &[u8]) -> Meaning {
+    let mut keys = path.rsplit(|byte| *byte == b'/');
+    let last = keys.next().unwrap_or_default();
+    let is_text = matches!(
+        last,
+        b"content" | b"text" | b"arguments" | b"reasoning" | b"reasoning_content" | b"refusal"
+    );
+    match is_text && !keys.any(|key| key == b"reasoning_details") {
+        true => Meaning::Text,
+        false => Meaning::Content,
     }
 }
 
