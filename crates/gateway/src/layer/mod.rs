@@ -435,6 +435,14 @@ where
                 chosen.or_insert(protocol);
             }
             if let Some(permit) = &permit {
+                // Nobody polls a body that is empty.
+                if response
+                    .headers()
+                    .get(header::CONTENT_LENGTH)
+                    .is_some_and(|it| it == "0")
+                {
+                    permit.note_end();
+                }
                 hang_up::read_on::<S, _>(&mut response, permit);
                 if routing.is_some() && permit.shortens_body() {
                     response.headers_mut().remove(header::CONTENT_LENGTH);
