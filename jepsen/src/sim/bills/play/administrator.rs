@@ -137,7 +137,13 @@ impl Player {
         license
     }
 
-    fn state(&mut self, number: usize, license: License, how: OnSwitch, more: &str) -> Time {
+    pub(super) fn state(
+        &mut self,
+        number: usize,
+        license: License,
+        how: OnSwitch,
+        more: &str,
+    ) -> Time {
         let mut license = self.restated(license);
         let mut file = files::license((&self.customer, number), license, &self.setup, more);
         let expires = format!("expires = {:?}", timestamp(self.period_end(self.now())));

@@ -11,6 +11,7 @@ mod faults;
 mod files;
 mod refusals;
 mod setup;
+mod stories;
 mod timing;
 
 use super::model::{DAY, Event, MINUTE, NEW_YEAR, Terms, Time};
@@ -38,7 +39,10 @@ const COMMON_STEPS: [Step; 5] = [
 ];
 
 /// Each seed has only some of these, so that the others meet more often.
-const OPTIONAL_STEPS: [Step; 22] = [
+const OPTIONAL_STEPS: [Step; 25] = [
+    (Player::convert, 1),
+    (Player::switch_and_top_up, 2),
+    (Player::override_and_switch, 1),
     (Player::turn_to_other_customer, 1),
     (Player::begin_period, 1),
     (Player::reserve, 4),
@@ -91,9 +95,12 @@ impl Player {
         scenario.clocks.begin = NEW_YEAR + rng.between(100 * DAY, 465 * DAY);
         let [customer, other] =
             [0, 1].map(|it| Customer::new(it, draw_calendar(&mut rng), setup.grace));
+        let began = scenario.clocks.begin;
+        let mut cluster = Cluster::of(scenario, files::ROUTES);
+        cluster.place([&*customer.id(), &*other.id()]);
         Self {
-            began: scenario.clocks.begin,
-            cluster: Cluster::of(scenario, files::ROUTES),
+            began,
+            cluster,
             customer,
             other,
             remarks: Vec::new(),
