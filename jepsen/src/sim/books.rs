@@ -53,6 +53,8 @@ struct Split {
     included: u64,
     credits: u64,
     overage: u64,
+    /// The part of `overage` that was within its quota, but whose room later usage had taken.
+    displaced: u64,
     /// The overage above the cap that was leased against a credit which did not pay.
     forgiven: u64,
     /// The quota and the included units since each change of the catalog.
@@ -65,6 +67,16 @@ struct Split {
 }
 
 impl Split {
+    /// The room in a quota if usage under later, other quotas is left out.
+    fn room(&self, since: u64, quota: u64) -> u64 {
+        let later = self
+            .spans
+            .iter()
+            .find(|(at, (size, _))| **at > since && *size != quota);
+        let before = |(at, _): (&u64, _)| self.spans.range(..*at).map(|(_, it)| it.1).sum();
+        quota.saturating_sub(later.map_or(self.included, before))
+    }
+
     /// Adds units that were admitted under a quota, and returns how many more are now included.
     fn include(&mut self, since: u64, quota: u64, units: u64) -> u64 {
         self.spans.entry(since).or_insert((quota, 0));
@@ -150,6 +162,8 @@ pub(super) struct Books {
     pub(super) shadows: BTreeSet<(usize, usize)>,
     /// True from cluster version 4 on. Runs at earlier versions have no credits.
     pub(super) has_items: bool,
+    /// True from cluster version 5 on, which has the six rules of `docs/guides/billing.md`.
+    pub(super) has_customer_rules: bool,
     /// False at cluster version 1, which divides no usage.
     has_splits: bool,
     credits: Vec<Credit>,
@@ -177,6 +191,7 @@ impl Books {
 
     pub(super) fn raise_version(&mut self, to: u32) {
         (self.has_splits, self.has_items) = (to >= 2, to >= 4);
+        self.has_customer_rules = to >= 5;
     }
 
     pub(super) fn add_credit(&mut self, limit: (usize, usize), units: u64, expires: u64) {
@@ -223,7 +238,7 @@ impl Books {
     /// What an account may have in all under a quota.
     pub(super) fn limit(
         &self,
-        account: &AccountId,
+        (account, row): (&AccountId, NaiveRow),
         limit: (usize, usize),
         quota: u64,
         time: u64,
@@ -232,8 +247,27 @@ impl Books {
             .splits
             .get(account)
             .map_or(0, |split| split.credits + split.forgiven);
-        let credits = spent + self.usable(Some(account), limit, time);
-        (quota + credits + self.cap(limit)).min(QUOTA_MAX)
+        let (usable, cap) = (self.usable(Some(account), limit, time), self.cap(limit));
+        // What is left of the quota, the credits and the cap can be used, whatever was used before.
+        let left = self
+            .splits
+            .get(account)
+            .filter(|_| self.has_customer_rules)
+            .map_or(0, |it| {
+                let left = quota.saturating_sub(it.included)
+                    + cap.saturating_sub(it.overage - it.displaced);
+                row.settled - row.excess + left + usable
+            });
+        (quota + spent + usable + cap).max(left).min(QUOTA_MAX)
+    }
+
+    /// True if a late report to this account could be billed.
+    pub(super) fn bills(&self, account: &AccountId, limit: (usize, usize)) -> bool {
+        let has_terms = self
+            .splits
+            .get(account)
+            .is_some_and(|it| it.quota.is_some());
+        has_terms && self.overage[&limit].0 == Overage::Bill
     }
 
     /// A row has changed, and this usage was added to it. `quota` is the one in force.
@@ -263,8 +297,10 @@ impl Books {
         let units = leased + if is_shadow { 0 } else { unleased };
         let highest = self.highest.entry(counter).or_default();
         *highest = (quota + cap).max(*highest);
+        let has_customer_rules = self.has_customer_rules;
         let left = |s: &Split| {
-            quota.saturating_sub(s.included + s.overage.saturating_sub(cap + s.forgiven))
+            let above_cap = s.overage.saturating_sub(cap + s.forgiven);
+            quota.saturating_sub(s.included + u64::from(!has_customer_rules) * above_cap)
         };
         let has_reached = |split: &Split, percent: u8| {
             quota > 0
@@ -278,6 +314,7 @@ impl Books {
                 .filter(|it| has_reached(&split, *it))
                 .collect();
         }
+        let mut within = 0;
         let included = match admission {
             Some(it) => {
                 let since = if it.since > counter.span.0 {
@@ -285,11 +322,14 @@ impl Books {
                 } else {
                     0
                 };
-                split.include(since, it.quota.unwrap_or(quota), units)
+                let quota = it.quota.unwrap_or(quota);
+                within = u64::from(has_customer_rules) * split.room(since, quota).min(units);
+                split.include(since, quota, units)
             }
             None => split.include_latest(units.min(left(&split))),
         };
-        let beyond = units - included;
+        let displaced = within.saturating_sub(included);
+        let beyond = units - included - displaced;
         let (held, unheld) = (
             self.held(account).min(beyond),
             self.usable(None, counter.limit, time),
@@ -303,10 +343,12 @@ impl Books {
         if cap != UNCAPPED {
             paid = paid.min(taken);
         }
-        let starts_overage = kind != Overage::Reject && split.overage == 0 && paid < beyond;
+        let starts_overage =
+            kind != Overage::Reject && split.overage == split.displaced && paid < beyond;
         split.included += included;
         split.credits += paid;
-        split.overage += beyond - paid;
+        split.overage += beyond - paid + displaced;
+        split.displaced += displaced;
         split.forgiven += held
             .min(taken)
             .saturating_sub(paid)

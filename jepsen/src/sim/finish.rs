@@ -544,8 +544,9 @@ impl World {
         let woke = self.now - self.forgets_in_ms();
         let (truth, mut left) = (&self.truth, Vec::new());
         for node in self.nodes.iter().filter(|node| node.up) {
-            // Late use stays for longer than any run sleeps.
-            let rows = node.ledger.accounts().filter(|(_, row)| row.late == 0);
+            // Late use and counts with billed overage stay for longer than any run sleeps.
+            let rows = (node.ledger.accounts())
+                .filter(|(id, row)| row.late == 0 && !truth.naive.kept.contains(*id));
             let rows = rows.map(|(account, _)| account);
             let old = rows.filter(|account| truth.is_stale(account, woke, goes_at));
             left.extend(old.map(|account| (account.clone(), format!("a row at n{}", node.number))));

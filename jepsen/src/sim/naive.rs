@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollgate_core::base::ids::{Boot, Epoch, NodeId, Nonce, Seq, SessionId, Slot};
 use tollgate_core::base::time::LedgerTime;
 use tollgate_core::model::account::{AccountId, Name};
+use tollgate_core::model::window::Window;
 use tollgate_core::protocol::admin::{AdminCommand, Change, Item};
 use tollgate_core::protocol::command::{
     Assign, AssignReply, CloseSession, Command, Entry, LineOutcome, OpenNode, OpenNodeReply,
@@ -111,6 +112,8 @@ pub(super) struct Naive {
     pub(super) parts: Parts,
     /// The last plan that was stated for each customer.
     plans: BTreeMap<usize, Item>,
+    /// When each customer got its license, or 0 if the ledger kept no history then.
+    created: BTreeMap<usize, u64>,
     /// Every change of `plans` and `parts`.
     history: Vec<Terms>,
     /// The index of the last entry, and that of the catalog's revision.
@@ -130,6 +133,8 @@ pub(super) struct Naive {
     pub(super) highest: BTreeMap<Counter, u64>,
     /// Accounts with reports that came after their count was final.
     pub(super) late: BTreeSet<AccountId>,
+    /// Accounts whose final count is kept for reports that are dated back.
+    pub(super) kept: BTreeSet<AccountId>,
     /// Units were out when the count of their window became final.
     pub(super) lapsed: bool,
     /// A limit was lowered below what was used and out.
@@ -269,6 +274,8 @@ impl Naive {
         for (customer, to, how) in catalog::licensed_by(command) {
             changed.insert(customer);
             let to = to.clone();
+            let created = u64::from(self.books.has_items) * self.time.0;
+            self.created.entry(customer).or_insert(created);
             match how {
                 None => self.parts.begin(customer, to),
                 Some(how) => self.switch(&Switched { customer, to, how }),
@@ -310,13 +317,15 @@ impl Naive {
     /// A license goes to another plan; the numbers are still those of the one before.
     fn switch(&mut self, switched: &Switched) {
         let (customer, time) = (switched.customer, self.time.0);
+        let created = u64::from(self.books.has_customer_rules) * self.created[&customer];
         for limit in 0..self.calendar.limits_of(customer) {
             let limit = (customer, limit);
             let whole = self.calendar.counter(limit, time);
             let account = self.account_now(&whole);
             let units = self.limits.get(&limit).copied().unwrap_or(0);
             let has_out = self.row(&account).out > 0;
-            self.parts.change(&whole, switched, (units, has_out), time);
+            self.parts
+                .change(&whole, switched, (units, has_out), (created, time));
         }
         self.parts.end(switched, time);
     }
@@ -337,7 +346,12 @@ impl Naive {
     /// What an account may have in all: its quota, its credits and its cap.
     fn ceiling(&self, account: &AccountId, counter: &Counter) -> Option<u64> {
         let quota = self.limit_of(counter)?;
-        Some(self.books.limit(account, counter.limit, quota, self.time.0))
+        Some(self.books.limit(
+            (account, self.row(account)),
+            counter.limit,
+            quota,
+            self.time.0,
+        ))
     }
 
     /// Tells the books that a row has changed, and which `units` were added.
@@ -358,20 +372,33 @@ impl Naive {
         while let Some((account, row)) = self.rows.iter_mut().find(|(_, row)| is_due(row)) {
             self.lapsed |= row.out > 0;
             (row.closed, row.out) = (true, 0);
-            let account = account.clone();
+            let (account, is_used) = (account.clone(), row.settled > 0);
             self.book(&account, None);
+            let is_long = match account.parts().window.window() {
+                Window::Minute | Window::Hour => false,
+                Window::Fixed(length) => length.as_ms() >= 24 * 3_600_000,
+                _ => true,
+            };
+            let counter = self.calendar.counter_of(&account);
+            let bills = counter.is_some_and(|it| self.books.bills(&account, it.limit));
+            if self.books.has_customer_rules && is_used && is_long && bills {
+                self.kept.insert(account);
+            }
         }
         let (touched, books, calendar) = (&mut self.touched, &mut self.books, &self.calendar);
+        let kept = &mut self.kept;
         self.rows.retain(|account, row| {
             if time < row.ends.saturating_add(GRACE_MS) {
                 return true;
             }
             touched.push(account.clone());
             let counter = calendar.counter_of(account);
-            let adjusts = row.late > 0 && time < row.ends + GRACE_MS + ADJUSTMENT_KEPT_MS;
+            let adjusts = (row.late > 0 || kept.contains(account))
+                && time < row.ends + GRACE_MS + ADJUSTMENT_KEPT_MS;
             let stays = adjusts || counter.is_none_or(|counter| time < goes_at(&counter));
             if !stays {
                 books.forget(account);
+                kept.remove(account);
             }
             stays
         });

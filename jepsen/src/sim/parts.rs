@@ -83,13 +83,14 @@ impl Parts {
         self.plans.entry(customer).or_insert(plan);
     }
 
-    /// What a switch makes of a window. `units` was the number in force.
+    /// What a switch makes of a window. `units` was the number in force. Proration leaves out the time before
+    /// `created`.
     pub(super) fn change(
         &mut self,
         &Counter { limit, span }: &Counter,
         switched: &Switched,
         (units, has_out): (u64, bool),
-        time: u64,
+        (created, time): (u64, u64),
     ) {
         let Switched { customer, to, how } = switched;
         self.met.with_units |= has_out;
@@ -128,8 +129,14 @@ impl Parts {
         divided.homes.insert(to.clone(), divided.now);
         let part = &mut divided.parts[divided.now];
         if *how == OnSwitch::Prorate && divided.now == before {
-            part.earned += u128::from(units) * u128::from(time - part.until);
-            part.until = time;
+            let from = created.max(part.begins);
+            let passed = u128::from(time - from) * u128::from(span.1 - part.begins)
+                / u128::from(span.1 - from);
+            let until = part
+                .until
+                .max(part.begins + u64::try_from(passed).expect("it lies in the window"));
+            part.earned += u128::from(units) * u128::from(until - part.until);
+            part.until = until;
             self.met.prorated |= has_out;
         }
         self.divided.insert(limit, divided);

@@ -111,7 +111,7 @@ async fn every_decision_is_a_200_in_the_released_form() {
         &served.post(&two).await,
         &expect![[r#"
             200 OK (application/json)
-            {"allowed":false,"verdict":"refuse","reason":"quota_exceeded","refused_by":"calls","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":1000,"remaining":999,"reset_ms":null,"applies":true},{"name":"calls","kind":"quota","limit":2,"remaining":1,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","environment":"live","route":null,"detail":"This request needs 2 units of `requests`, but the quota `calls` has 1 left. Contact the API's provider to raise it."}
+            {"allowed":false,"verdict":"refuse","reason":"quota_exceeded","refused_by":"calls","customer":"acme","limits":[{"name":"daily","kind":"quota","limit":1000,"remaining":999,"reset_ms":null,"applies":true},{"name":"calls","kind":"quota","limit":2,"remaining":1,"reset_ms":null,"applies":true}],"retry_after_ms":null,"revision":"1-1","stale_ms":0,"license":"acme","plan":"fake","environment":"live","route":null,"detail":"This request needs 2 units of `requests`, but the quota `calls` has less than that left. Contact the API's provider to raise it."}
         "#]],
     );
     check(

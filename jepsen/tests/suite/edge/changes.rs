@@ -52,11 +52,12 @@ fn a_reset_reaches_callers_and_what_they_used_before_stays_where_it_was() {
 
 #[test]
 fn a_prorated_switch_reaches_callers_with_the_part_of_the_window_that_is_left() {
-    // 17 of the 240 further units fall to the last 105 minutes of the day.
+    // The license exists for the last 105 minutes of the day, and has the 240 further units for just under 70.
     let (mut acme, key) = Acme::before_midnight(105 * 60_000, &[daily(3)]);
     assert_eq!(acme.exhaust(&[0], key), (3, QuotaExceeded));
+    acme.run_for(35 * 60_000);
     switch(&mut acme, "more", daily(243), "prorate");
-    assert_eq!(acme.exhaust(&[0], key), (17, QuotaExceeded));
+    assert_eq!(acme.exhaust(&[0], key), (159, QuotaExceeded));
 }
 
 #[test]
