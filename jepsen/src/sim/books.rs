@@ -67,6 +67,11 @@ struct Split {
 }
 
 impl Split {
+    /// What is left of a quota. Overage beyond the cap counts against it.
+    fn left(&self, quota: u64, cap: u64) -> u64 {
+        quota.saturating_sub(self.included + self.overage.saturating_sub(cap + self.forgiven))
+    }
+
     /// The room in a quota if usage under later, other quotas is left out.
     fn room(&self, since: u64, quota: u64) -> u64 {
         let later = self
@@ -254,8 +259,7 @@ impl Books {
             .get(account)
             .filter(|_| self.has_customer_rules)
             .map_or(0, |it| {
-                let left = quota.saturating_sub(it.included)
-                    + cap.saturating_sub(it.overage - it.displaced);
+                let left = it.left(quota, cap) + cap.saturating_sub(it.overage - it.displaced);
                 row.settled - row.excess + left + usable
             });
         (quota + spent + usable + cap).max(left).min(QUOTA_MAX)
@@ -297,11 +301,7 @@ impl Books {
         let units = leased + if is_shadow { 0 } else { unleased };
         let highest = self.highest.entry(counter).or_default();
         *highest = (quota + cap).max(*highest);
-        let has_customer_rules = self.has_customer_rules;
-        let left = |s: &Split| {
-            let above_cap = s.overage.saturating_sub(cap + s.forgiven);
-            quota.saturating_sub(s.included + u64::from(!has_customer_rules) * above_cap)
-        };
+        let left = |split: &Split| split.left(quota, cap);
         let has_reached = |split: &Split, percent: u8| {
             quota > 0
                 && u128::from(quota - left(split)) * 100 >= u128::from(percent) * u128::from(quota)
@@ -323,7 +323,7 @@ impl Books {
                     0
                 };
                 let quota = it.quota.unwrap_or(quota);
-                within = u64::from(has_customer_rules) * split.room(since, quota).min(units);
+                within = u64::from(self.has_customer_rules) * split.room(since, quota).min(units);
                 split.include(since, quota, units)
             }
             None => split.include_latest(units.min(left(&split))),

@@ -150,12 +150,19 @@ impl AccountLayer {
         self.tallies.get(account).map(|tally| &tally.0)
     }
 
-    /// The part of an account's quota that is left after `used` units.
+    /// The part of an account's quota that is left after `used` units. Overage beyond the present cap counts
+    /// against the quota. Otherwise a quota that is lowered and raised again would admit some units twice.
     pub(super) fn quota_left(&self, tally: &Tally, used: Units, terms: QuotaTerms) -> Units {
-        let mut overage = tally.overage_total();
-        if !self.follows(Rule::UsableCredits) {
-            // Overage beyond the present cap counts against the quota, as it does in the account's limit.
-            overage = overage.min(tally.cap(terms));
+        let cap = tally.cap(terms);
+        let mut overage = tally.overage_total().min(cap);
+        if self.follows(Rule::UsableCredits) {
+            // Each kind of overage has the whole cap.
+            let kinds = tally
+                .overage
+                .iter()
+                .filter(|(kind, _)| **kind != Overage::Reject);
+            let within_caps = kinds.map(|(_, units)| cap.min(*units));
+            overage = overage.max(within_caps.fold(0, Units::saturating_add));
         }
         let taken = used.saturating_sub(tally.credits).saturating_sub(overage);
         terms.included.saturating_sub(taken)
